@@ -54,15 +54,17 @@ class Sweeper:
 
     def _free(self, chunk: Chunk, target: int) -> None:
         """Remove the versions that the versions in `chunk` supersede."""
-        last: dict[bytes, tuple[int, bytes]] = {}
+        newest_by_key: dict[bytes, tuple[int, bytes]] = {}
         for main, record in zip(chunk.main_revisions, chunk.records, strict=True):
-            last[key_of(record)] = main, record
-        subs = dict(zip(map(id, chunk.records), chunk.sub_revisions, strict=True))
-        for key, (main, record) in last.items():
+            newest_by_key[key_of(record)] = main, record
+        subs_by_record_id = dict(zip(map(id, chunk.records), chunk.sub_revisions, strict=True))
+        for key, (main, record) in newest_by_key.items():
             entry = self._keyspace.index.entries[key]
-            if isinstance(entry, bytes):
+            if isinstance(entry, bytes):  # the key has only this version
                 continue
-            offset = next(i for i, version in enumerate(entry) if version is record)
-            removable = offset + (isinstance(record, Tombstone) and main < target)
+            # All older versions of the key can go, and so can a tombstone before `target`.
+            removable = next(i for i, version in enumerate(entry) if version is record)
+            if isinstance(record, Tombstone) and main < target:
+                removable += 1
             if removable:
-                self._keyspace.remove(key, removable, subs)
+                self._keyspace.remove(key, removable, subs_by_record_id)

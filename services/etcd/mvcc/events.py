@@ -13,6 +13,11 @@ from services.etcd.mvcc.tombstone import Tombstone
 
 _EVENTS_PER_PAUSE: Final = 1000
 
+# Protobuf encodings of the fields of mvccpb.Event.
+_TYPE_DELETE_AND_KV_TAG: Final = b"\x08\x01\x12"
+_KV_TAG: Final = b"\x12"
+_PREV_KV_TAG: Final = b"\x1a"
+
 
 class Event:
     """A put or a deletion of one key. For a deletion, `record` is a `Tombstone`."""
@@ -37,15 +42,18 @@ class Event:
         previous = self.previous
         if prev_kv and previous is not None:
             if self._encoded_with_prev_kv is None:
-                self._encoded_with_prev_kv = self._field(b"\x1a" + varint(len(previous)), previous)
+                self._encoded_with_prev_kv = self._field(
+                    _PREV_KV_TAG + varint(len(previous)), previous
+                )
             return self._encoded_with_prev_kv
         if self._encoded is None:
             self._encoded = self._field(b"", b"")
         return self._encoded
 
     def _field(self, previous_tag: bytes, previous: bytes) -> bytes:
+        """Encode the event as field 11 of WatchResponse, whose tag is 0x5A."""
         record = self.record
-        tags = (b"\x08\x01\x12" if self.is_delete else b"\x12") + varint(len(record))
+        tags = (_TYPE_DELETE_AND_KV_TAG if self.is_delete else _KV_TAG) + varint(len(record))
         size = len(tags) + len(record) + len(previous_tag) + len(previous)
         return b"\x5a%b%b%b%b%b" % (varint(size), tags, record, previous_tag, previous)
 
@@ -86,6 +94,6 @@ class Batch:
         parts: list[bytes] = []
         for event in self.events:
             parts.append(event.encode(prev_kv))
-            if pause is not None and not len(parts) % _EVENTS_PER_PAUSE:
+            if pause is not None and len(parts) % _EVENTS_PER_PAUSE == 0:
                 pause()
         return b"".join(parts)

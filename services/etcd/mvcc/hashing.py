@@ -42,6 +42,7 @@ MAX_HASHED_VERSIONS = 1 << 17
 
 _T = TypeVar("_T")
 _ROW = Struct(">QcQ").pack
+"""Packs a row's key: the main revision, `_` and the sub revision."""
 
 
 class KeyHash(NamedTuple):
@@ -67,13 +68,13 @@ class KvHasher:
         self.revision = revision
         self._keyspace = keyspace
         self._compacted = compacted
-        alive = View(keyspace, b"", TO_THE_END, revision, keyspace.revision).count() > 0
-        if not alive and is_compaction:
+        has_keys = View(keyspace, b"", TO_THE_END, revision, keyspace.revision).count() > 0
+        if not has_keys and is_compaction:
             # Tombstones at the compacted revision survive the compaction.
             newest = keyspace.log.read((revision, 0), revision)
-            alive = newest is not None and any(isinstance(r, Tombstone) for r in newest.records)
+            has_keys = newest is not None and any(isinstance(r, Tombstone) for r in newest.records)
         # If no key is live, upstream etcd hashes all rows that remain after compaction.
-        self._live_at = revision if alive else compacted
+        self._live_at = revision if has_keys else compacted
         self._crc = crc32c(b"key")
         self._position: Position = (0, 0)
 
@@ -121,9 +122,9 @@ class CompactionHashes:
             revision, previous = self._queue.popleft()
             self._running = KvHasher(self._keyspace, revision, previous, is_compaction=True)
         if not self._running.step(limit):
-            found = self._running.result
+            key_hash = self._running.result
             self._running = None
-            self._cache[found.revision] = found
+            self._cache[key_hash.revision] = key_hash
             for old in sorted(self._cache)[:-MAX_CACHED_HASHES]:
                 del self._cache[old]
 
@@ -184,5 +185,5 @@ def _is_live(keyspace: Keyspace, record: bytes, revision: int) -> bool:
 def state_hash_steps(keyspace: Keyspace, leases: list[LeaseState]) -> Generator[None, None, int]:
     """Incrementally hash the versions, the leases, and the current and compacted revisions."""
     state = f"{keyspace.revision} {keyspace.compacted} {leases}"
-    found = yield from hash_steps(keyspace, keyspace.revision)
-    return crc32c(f"{found.hash} {state}".encode())
+    key_hash = yield from hash_steps(keyspace, keyspace.revision)
+    return crc32c(f"{key_hash.hash} {state}".encode())

@@ -83,20 +83,20 @@ class KeyIndex:
         """Return the first key in the range [key, end) that is not deleted, or None."""
         if self._unsorted:
             self._merge_unsorted()
-        start, at = self._locate(key)
-        for block_index in range(start, len(self._blocks)):
+        first_block, first_offset = self._locate(key)
+        for block_index in range(first_block, len(self._blocks)):
             block = self._blocks[block_index]
             deleted = self._deleted[block_index]
             if self._lower_bounds[block_index] >= end:
                 return None
             if deleted < len(block):
-                for offset in range(at, len(block)):
-                    found = block[offset]
-                    if found >= end:
+                for offset in range(first_offset, len(block)):
+                    candidate = block[offset]
+                    if candidate >= end:
                         return None
-                    if not deleted or newest(self.entries[found]) is not None:
-                        return found
-            at = 0
+                    if not deleted or newest(self.entries[candidate]) is not None:
+                        return candidate
+            first_offset = 0
         return None
 
     def size(self, key: bytes, end: bytes) -> int:
@@ -120,11 +120,14 @@ class KeyIndex:
         stop = self._locate_end(end)
         if start >= stop:
             return 0
-        deleted = sum(self._deleted[start[0] : stop[0]])
+        first_block, _ = start
+        last_block, _ = stop
+        deleted = sum(self._deleted[first_block:last_block])
         deleted += self._deleted_before(*stop) - self._deleted_before(*start)
         return self._between(start, stop) - deleted
 
     def _between(self, start: tuple[int, int], stop: tuple[int, int]) -> int:
+        """Return the number of keys between two (block index, offset) positions."""
         return sum(map(len, self._blocks[start[0] : stop[0]])) + stop[1] - start[1]
 
     def _deleted_before(self, block_index: int, at: int) -> int:
@@ -160,28 +163,30 @@ class KeyIndex:
 
     def _merge_unsorted(self) -> None:
         """Merge the buffered new keys into the sorted blocks."""
-        new, self._unsorted = self._unsorted, []
-        new.sort()
-        at = 0
-        while at < len(new):
-            block_index = bisect_right(self._lower_bounds, new[at]) - 1
+        new_keys, self._unsorted = self._unsorted, []
+        new_keys.sort()
+        start = 0
+        while start < len(new_keys):
+            block_index = bisect_right(self._lower_bounds, new_keys[start]) - 1
             is_last = block_index + 1 == len(self._lower_bounds)
             stop = (
-                len(new) if is_last else bisect_left(new, self._lower_bounds[block_index + 1], at)
+                len(new_keys)
+                if is_last
+                else bisect_left(new_keys, self._lower_bounds[block_index + 1], start)
             )
             block = self._blocks[block_index]
-            appended = not block or new[at] > block[-1]
+            appended = not block or new_keys[start] > block[-1]
             if appended:
-                block += new[at:stop]
-            elif stop - at < len(block) // 16:
-                for key in new[at:stop]:
+                block += new_keys[start:stop]
+            elif stop - start < len(block) // 16:  # few keys, compared with the block
+                for key in new_keys[start:stop]:
                     insort(block, key)
             else:
-                block += new[at:stop]
+                block += new_keys[start:stop]
                 block.sort()
             if len(block) > BLOCK_KEYS:
                 self._split(block_index, appended)
-            at = stop
+            start = stop
 
     def _split(self, block_index: int, full: bool) -> None:
         """Split an oversized block into blocks of equal size.
@@ -190,17 +195,17 @@ class KeyIndex:
         ascending order.
         """
         block = self._blocks[block_index]
-        pieces = -(-len(block) // BLOCK_KEYS)
+        pieces = -(-len(block) // BLOCK_KEYS)  # both divisions round up
         step = BLOCK_KEYS if full else -(-len(block) // pieces)
-        others = [block[at : at + step] for at in range(step, len(block), step)]
+        new_blocks = [block[at : at + step] for at in range(step, len(block), step)]
         del block[step:]
-        deleted = [0] * len(others)
+        deleted = [0] * len(new_blocks)
         if self._deleted[block_index]:
-            deleted = [self._deleted_among(piece) for piece in others]
+            deleted = [self._deleted_among(piece) for piece in new_blocks]
         self._deleted[block_index] -= sum(deleted)
         self._deleted[block_index + 1 : block_index + 1] = deleted
-        self._blocks[block_index + 1 : block_index + 1] = others
-        self._lower_bounds[block_index + 1 : block_index + 1] = [piece[0] for piece in others]
+        self._blocks[block_index + 1 : block_index + 1] = new_blocks
+        self._lower_bounds[block_index + 1 : block_index + 1] = [piece[0] for piece in new_blocks]
 
     def remove(self, key: bytes) -> None:
         """Remove a key, which must be in the index and deleted."""

@@ -66,6 +66,10 @@ class RangeQuery(NamedTuple):
     max_create_revision: int = 0
 
 
+_REVISION_FILTERS = slice(8, 12)
+"""The fields of a `RangeQuery` from `min_mod_revision` to `max_create_revision`."""
+
+
 @dataclass(slots=True)
 class RangeResult:
     """The result of a range request. `records` are encoded mvccpb.KeyValue messages.
@@ -93,8 +97,9 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
     view = View(keyspace, query.key, query.end, at, current)
     if query.count_only:
         return RangeResult([], view.count(), False, current)
-    unfiltered = not any(query[8:12])
+    unfiltered = not any(query[_REVISION_FILTERS])
     descending = query.sort_order == SortOrder.DESCEND
+    # One record beyond the limit shows whether there are more. 0 means no limit.
     fetch_limit = query.limit + 1 if unfiltered and query.limit > 0 else 0
     if unfiltered and query.sort_target not in _SORT_KEYS:
         records, total = view.collect(fetch_limit, descending)
@@ -106,10 +111,10 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
             records = [
                 record for part in parts for record in part if _passes_filters(record, query)
             ]
-        key = _SORT_KEYS.get(query.sort_target)
+        sort_key = _SORT_KEYS.get(query.sort_target)
         # An unknown sort order leaves the records unsorted.
-        if key is not None and query.sort_order in _ORDERS:
-            records = _sorted(records, key, descending, keyspace.pause)
+        if sort_key is not None and query.sort_order in _ORDERS:
+            records = _sorted(records, sort_key, descending, keyspace.pause)
         elif descending:
             records.reverse()
     more = 0 < query.limit < len(records)

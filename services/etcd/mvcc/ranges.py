@@ -9,6 +9,7 @@ from services.etcd.mvcc.keyspace import Keyspace
 from services.etcd.mvcc.query import RangeQuery, RangeResult, evaluate
 
 _DEFAULT_OPTIONS: Final = RangeQuery(b"")[4:]
+"""The defaults of the fields after `key`, `end`, `limit` and `revision`."""
 
 
 def read_range(keyspace: Keyspace, query: RangeQuery, current: int) -> RangeResult:

@@ -5,6 +5,14 @@ and empty fields are omitted, as in protobuf's canonical encoding. A record can 
 into a response unchanged, and has the same hash as in upstream etcd. A deletion is stored as a
 `Tombstone`, which has only the key and mod_revision, exactly as in a DELETE watch event.
 
+Each field starts with a one-byte tag, which the format strings below contain literally:
+
+    key      0x0A (newline)    create_revision  0x10          mod_revision  0x18
+    version  0x20 (space)      value            0x2A ("*")    lease         0x30 ("0")
+
+The key and the value then have a varint length. The other fields are varints. Every byte of a
+varint but the last is above 127.
+
 Keys are never empty, and revisions and versions are at least 1. Records are not validated, because
 they are either created by this module or loaded from a dump with a valid checksum.
 """
@@ -24,6 +32,8 @@ CONTINUED: Final = tuple(bytes((n | 128,)) for n in range(128))
 """The encodings of seven bits that more bits follow."""
 
 _UINT64: Final = (1 << 64) - 1
+_CREATE_REVISION_TAG: Final = 0x10
+_VALUE_TAG: Final = 0x2A
 
 
 class KeyValue(NamedTuple):
@@ -75,19 +85,19 @@ def first_version(key: bytes, revision: bytes, value: bytes, lease: int) -> byte
 def next_version(old: bytes, revision: bytes, value: bytes, lease: int) -> bytes:
     """Encode the version after `old`, with the same key and create_revision."""
     at = after_key(old) + 1
-    while old[at] > 127:
+    while old[at] > 127:  # to the last byte of create_revision
         at += 1
-    created = at + 1
-    at += 2
-    while old[at] > 127:
+    create_revision_end = at + 1
+    at += 2  # past that byte and the next tag
+    while old[at] > 127:  # to the last byte of mod_revision
         at += 1
     at += 2
-    count = old[at]
+    first_byte = old[at]  # of the version, which it equals if that is below 128
     version_varint = (
-        SMALL_VARINTS[count + 1] if count < 127 else varint(read_varint(old, at)[0] + 1)
+        SMALL_VARINTS[first_byte + 1] if first_byte < 127 else varint(read_varint(old, at)[0] + 1)
     )
     rest = _value_and_lease(value, lease)
-    return b"%b\x18%b %b%b" % (old[:created], revision, version_varint, rest)
+    return b"%b\x18%b %b%b" % (old[:create_revision_end], revision, version_varint, rest)
 
 
 def tombstone(key: bytes, revision: bytes) -> Tombstone:
@@ -132,7 +142,7 @@ def create_revision(record: bytes) -> int:
 def mod_revision(record: bytes) -> int:
     """Return the revision at which this version or tombstone was written."""
     at = after_key(record)
-    if record[at] == 0x10:
+    if record[at] == _CREATE_REVISION_TAG:  # skip that field, which a tombstone lacks
         at += 1
         while record[at] > 127:
             at += 1
@@ -143,10 +153,10 @@ def mod_revision(record: bytes) -> int:
 def _after_revisions(record: bytes) -> int:
     """Return the offset of the version field's value. Not valid for tombstones."""
     at = after_key(record) + 1
-    while record[at] > 127:
+    while record[at] > 127:  # to the last byte of create_revision
         at += 1
-    at += 2
-    while record[at] > 127:
+    at += 2  # past that byte and the next tag
+    while record[at] > 127:  # to the last byte of mod_revision
         at += 1
     return at + 2
 
@@ -158,11 +168,11 @@ def version(record: bytes) -> int:
 
 def _value_bounds(record: bytes) -> tuple[int, int, int]:
     """Return the offsets of the value field's tag, of the value's start, and of its end."""
-    _, field = read_varint(record, _after_revisions(record))
-    if field == len(record) or record[field] != 0x2A:
-        return field, field, field
-    size, at = read_varint(record, field + 1)
-    return field, at, at + size
+    _, tag_at = read_varint(record, _after_revisions(record))
+    if tag_at == len(record) or record[tag_at] != _VALUE_TAG:
+        return tag_at, tag_at, tag_at
+    size, at = read_varint(record, tag_at + 1)
+    return tag_at, at, at + size
 
 
 def value(record: bytes) -> bytes:
@@ -177,18 +187,18 @@ def lease(record: bytes) -> int:
     if at == len(record):
         return 0
     number, _ = read_varint(record, at + 1)
-    return number - (1 << 64) if number >> 63 else number
+    return number - (1 << 64) if number >> 63 else number  # as a signed 64-bit integer
 
 
 def without_value(record: bytes) -> bytes:
     """Return the record without its value, for a `keys_only` response."""
-    field, _, stop = _value_bounds(record)
-    return record[:field] + record[stop:] if stop != field else record
+    tag_at, _, stop = _value_bounds(record)
+    return record[:tag_at] + record[stop:] if stop != tag_at else record
 
 
 def decode(record: bytes) -> KeyValue:
     """Decode all fields of a record. Absent fields are 0 or empty."""
-    if record[after_key(record)] != 0x10:
+    if record[after_key(record)] != _CREATE_REVISION_TAG:  # a tombstone
         return KeyValue(key_of(record), 0, mod_revision(record), 0, b"", 0)
     return KeyValue(
         key_of(record),

@@ -25,6 +25,8 @@ from services.etcd.mvcc.version_log import Chunk, Position, VersionLog
 from services.etcd.mvcc.versions import Entry, extended, newest
 
 _MAX_FRAME = 1 << 30
+_COLUMN_BYTES_PER_ROW = 8 + 4 + 4
+"""The size of a row's main revision, sub revision and length."""
 _TOMBSTONE_TAG = 0x18
 """The tag of mod_revision, which directly follows the key only in a tombstone."""
 
@@ -49,9 +51,11 @@ class RestoredState:
         at = 1
         if self.ended:
             raise CorruptDumpError("the dump has data after its end frame")
-        if (kind == b"H") != (self.revision == 0):
+        is_header = kind == b"H"
+        is_first_frame = self.revision == 0
+        if is_header != is_first_frame:
             raise CorruptDumpError("the dump must start with exactly one header frame")
-        if kind == b"H":
+        if is_header:
             version, self.revision, self.compacted, main, sub = HEADER.unpack_from(payload, at)
             self.swept = (main, sub)
             if version != FORMAT or self.revision < 1:
@@ -68,18 +72,22 @@ class RestoredState:
     def _add_rows(self, payload: bytes, at: int) -> None:
         (count,) = COUNT.unpack_from(payload, at)
         columns = unpack_from(f"<{count}q{count}I{count}I", payload, at + COUNT.size)
-        at += COUNT.size + 16 * count
-        ends = list(accumulate(columns[2 * count :], initial=at))
+        mains = list(columns[:count])
+        subs = list(columns[count : 2 * count])
+        lengths = columns[2 * count :]
+        at += COUNT.size + _COLUMN_BYTES_PER_ROW * count
+        ends = list(accumulate(lengths, initial=at))
         if not count or ends[-1] != len(payload):
             raise CorruptDumpError("the dump's row lengths do not match the frame size")
         records = [payload[start:stop] for start, stop in pairwise(ends)]
-        # Fast path: a key shorter than 128 bytes has a one-byte length prefix.
-        stops = [r[1] + 2 if r[1] < 128 else after_key(r) for r in records]
-        rows = zip(records, stops, strict=True)
+        # Fast path: a record starts with a tag, and then, if its key is shorter than 128 bytes,
+        # the key's length in one byte.
+        key_ends = [r[1] + 2 if r[1] < 128 else after_key(r) for r in records]
+        rows = zip(records, key_ends, strict=True)
         row_keys = [r[2:stop] if r[1] < 128 else key_of(r) for r, stop in rows]
-        tags = [r[stop] for r, stop in zip(records, stops, strict=True)]
-        self._add_versions(row_keys, tags, records)
-        self.log.extend(Chunk(list(columns[:count]), list(columns[count : 2 * count]), records))
+        tags_after_key = [r[stop] for r, stop in zip(records, key_ends, strict=True)]
+        self._add_versions(row_keys, tags_after_key, records)
+        self.log.extend(Chunk(mains, subs, records))
         self.rows += count
         self.size += ends[-1] - at
 

@@ -82,13 +82,14 @@ class Sorter:
             if balanced and partitioned and ascending and self._partial_insertion_sort(start, end):
                 return
             if start and keys[start - 1] >= keys[pivot]:
+                # No key in the range is below the key before it, so the pivot is the smallest.
                 start = self._partition_equal(start, end, pivot)
                 continue
             middle, partitioned = self._partition(start, end, pivot)
-            left = middle - start
-            right = end - middle
-            balanced = min(left, right) >= length // 8
-            if left < right:
+            left_length = middle - start
+            right_length = end - middle
+            balanced = min(left_length, right_length) >= length // 8
+            if left_length < right_length:
                 self._sort(start, middle, bad_allowed)
                 start = middle + 1
             else:
@@ -114,7 +115,7 @@ class Sorter:
 
     def _break_patterns(self, start: int, length: int) -> None:
         """Swap the three middle elements with pseudo-randomly chosen elements."""
-        state = length
+        state = length  # of a 64-bit xorshift generator
         mask = (1 << length.bit_length()) - 1
         middle = start + length // 4 * 2
         for at in range(middle - 1, middle + 2):
@@ -132,10 +133,10 @@ class Sorter:
         swaps = 0
         if length >= _MIN_NINTHER:
             for at, index in enumerate(indexes):
-                indexes[at], more = self._median(index - 1, index, index + 1)
-                swaps += more
-        pivot, more = self._median(*indexes)
-        return pivot, swaps + more
+                indexes[at], new_swaps = self._median(index - 1, index, index + 1)
+                swaps += new_swaps
+        pivot, new_swaps = self._median(*indexes)
+        return pivot, swaps + new_swaps
 
     def _median(self, a: int, b: int, c: int) -> tuple[int, int]:
         keys = self._keys

@@ -77,14 +77,15 @@ class LogBlock:
 
     def seek(self, position: Position) -> int:
         """Return the offset of the first version at or after `position`."""
-        start, stop = self.bounds(position[0])
+        main, sub = position
+        start, stop = self.bounds(main)
         if self.subs is None:
-            return start if position[1] == 0 else stop
-        return bisect_left(self.subs, position[1], start, stop)
+            return start if sub == 0 else stop
+        return bisect_left(self.subs, sub, start, stop)
 
     def copy_into(self, other: LogBlock) -> None:
         """Append the retained versions to `other`, whose versions must all be older."""
-        subs = self.subs or bytes(len(self.records))
+        subs = self.subs or bytes(len(self.records))  # one zero for each record
         for offset, sub, record in zip(self.offsets, subs, self.records, strict=True):
             if record is not None:
                 other.append(self.base + offset, sub, record)
@@ -134,11 +135,13 @@ class VersionLog:
         self._tail_capacity = BLOCK_VERSIONS - len(records)
 
     def _next_tail(self, main: int, sub: int) -> LogBlock:
-        full, self._tail = self._tail, LogBlock(main)
+        """Start a new block, and shrink the previous one if at least half of it is holes."""
+        old_tail = self._tail
+        self._tail = LogBlock(main)
         self._blocks.append(self._tail)
         self._first_positions.append((main, sub))
         self._tail_capacity = BLOCK_VERSIONS
-        if full.live <= len(full.records) // 2 and len(self._blocks) > 1:
+        if old_tail.live <= len(old_tail.records) // 2 and len(self._blocks) > 1:
             self._shrink(len(self._blocks) - 2)
         return self._tail
 
@@ -153,7 +156,7 @@ class VersionLog:
             block = self._blocks[block_index]
             records = block.records
             subs = block.subs
-            stop = block.bounds(last)[1]
+            _, stop = block.bounds(last)
             indexes = range(block.seek(start), stop)
             if block.live < len(records):
                 live = list(islice((i for i in indexes if records[i] is not None), limit))
@@ -189,6 +192,7 @@ class VersionLog:
             if sub is not None:
                 start = block.seek(position)
             elif stop - start > _SEARCHED or self._first_positions[block_index] > (main, 0):
+                # The transaction is large, or it starts in an earlier block.
                 self._index_transaction(main, record)
                 self.drop(main, record)
                 return
@@ -201,6 +205,7 @@ class VersionLog:
             self._shrink(block_index)
 
     def _index_transaction(self, main: int, wanted: bytes) -> None:
+        """Put a transaction's sub revisions in `_subs`. Raises ValueError if it lacks `wanted`."""
         subs: dict[bytes, int] = {}
         position = (main, 0)
         while chunk := self.read(position, main):
@@ -230,6 +235,7 @@ class VersionLog:
         return right is not self._tail and small and span <= _MAX_OFFSET
 
     def _rewrite(self, block_index: int, count: int) -> None:
+        """Replace `count` consecutive blocks with one block that has no holes."""
         merged = LogBlock(self._blocks[block_index].base)
         for block in self._blocks[block_index : block_index + count]:
             block.copy_into(merged)

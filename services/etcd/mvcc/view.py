@@ -2,7 +2,8 @@
 
 A read at the current revision takes each key's newest version, and a historical read searches the
 versions of the keys that it returns. The rest of the range is counted with the index and `churn`.
-Only a revision older than that record needs a search in every key of the range.
+Every key of the range is searched only if `churn` does not go back far enough, or has at least as
+many changes to undo as the range has keys.
 """
 
 from __future__ import annotations
@@ -35,22 +36,22 @@ class View:
         if self._at >= churn.since and churn.changes_after(self._at) < self._index.size(key, end):
             return self._index.count(key, end) - churn.growth(key, end, self._at)
         total = 0
-        for part in self._index.scan(key, end):
-            total += len(self._records(part))
+        for keys in self._index.scan(key, end):
+            total += len(self._records(keys))
             self._pause()
         return total
 
     def collect(self, limit: int = 0, descending: bool = False) -> tuple[list[bytes], int]:
         """Return up to `limit` records (0 for all) in key order, and the range's total count."""
         records: list[bytes] = []
-        for part in self._index.scan(self._key, self._end, descending):
-            at = 0
-            while at < len(part):
+        for keys in self._index.scan(self._key, self._end, descending):
+            start = 0
+            while start < len(keys):
                 if limit and len(records) == limit:
                     return records, self.count()
-                stop = at + limit - len(records) if limit else len(part)
-                records += self._records(part[at:stop])
-                at = stop
+                stop = start + limit - len(records) if limit else len(keys)
+                records += self._records(keys[start:stop])
+                start = stop
             self._pause()
         return records, len(records)
 

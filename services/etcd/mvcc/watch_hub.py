@@ -77,7 +77,7 @@ class WatchHub:
         means the entire history. No events are delivered before the next commit or `catch_up`.
         """
         next_revision = self._store.revision + 1
-        start = max(start_revision, 0) if start_revision else next_revision
+        start = next_revision if start_revision == 0 else max(start_revision, 0)
         watcher = Watcher(key, end, sink, start, prev_kv, no_put, no_delete)
         if start >= next_revision:
             self._sync(watcher)
@@ -142,6 +142,7 @@ class WatchHub:
             return
         event = Event(*change)
         batch = Batch(revision, (event,))
+        # Calling the sink delivers the batch. The watchers whose sink refuses it are blocked.
         blocked = [
             watcher
             for members in groups
@@ -172,18 +173,18 @@ class WatchHub:
         """
         if not self._lagging:
             return False
-        # Serving the oldest collects all others in one pass. Every other turn goes to the newest,
-        # so that a watcher that is only just behind does not wait for that.
+        # A replay for the oldest watcher picks up the others as it reaches their revisions. Every
+        # other turn goes to the newest, so that a watcher that is only just behind does not wait.
         self._serves_oldest = not self._serves_oldest
         choose = min if self._serves_oldest else max
-        first = choose(self._lagging, key=_next_revision)
-        if first.next_revision < self._store.compacted:
-            self._cancel_compacted(first)
-        elif first.next_revision > self._store.revision:
-            del self._lagging[first]
-            self._sync(first)
+        chosen = choose(self._lagging, key=_next_revision)
+        if chosen.next_revision < self._store.compacted:
+            self._cancel_compacted(chosen)
+        elif chosen.next_revision > self._store.revision:
+            del self._lagging[chosen]
+            self._sync(chosen)
         else:
-            self._replay(first.next_revision, limit)
+            self._replay(chosen.next_revision, limit)
         return bool(self._lagging)
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
@@ -219,26 +220,27 @@ class WatchHub:
         Returns their (main revision, record) rows, and the last revision that the rows cover.
         """
         log = self._store.keyspace.log
-        newest = self._store.revision
+        read_until = self._store.revision
         rows: list[tuple[int, bytes]] = []
         position = (start, 0)
-        size = 0
-        while chunk := log.read(position, newest, limit):
+        bytes_read = 0
+        while chunk := log.read(position, read_until, limit):
             chunk = chunk.limited(READ_BYTES)
             rows += zip(chunk.main_revisions, chunk.records, strict=True)
-            size += sum(map(len, chunk.records))
+            bytes_read += sum(map(len, chunk.records))
             position = chunk.next_position()
             self._store.keyspace.pause()
-            if len(rows) < limit and size < READ_BYTES:
+            if len(rows) < limit and bytes_read < READ_BYTES:
                 continue
-            rest = log.read(position, newest, 1)
-            if rest is None:
+            following = log.read(position, read_until, 1)
+            if following is None:
                 break
-            if rest.main_revisions[0] > position[0]:
-                return rows, position[0]
+            last_read = position[0]
+            if following.main_revisions[0] > last_read:
+                return rows, last_read
             # The limit fell inside a transaction, so read the rest of that transaction.
-            newest = position[0]
-        return rows, newest
+            read_until = last_read
+        return rows, read_until
 
     def _lookup_previous(self, key: bytes, main: int) -> bytes | None:
         """Return the key's record before revision `main`, or None if absent or compacted."""

@@ -27,6 +27,7 @@ def prefix_of(key: bytes, end: bytes) -> bytes | None:
     if end == TO_THE_END:
         # Keys are never empty, so these ranges contain all keys.
         return b"" if key in (b"", TO_THE_END) else None
+    # A prefix range ends at the prefix with its last byte incremented: /a/ to /a0.
     stem = key.rstrip(b"\xff")
     if stem and end == stem[:-1] + bytes((stem[-1] + 1,)):
         return key
@@ -83,6 +84,7 @@ class RangeTable:
         block.update_max_end()
 
     def _block_for(self, item: _Range) -> int:
+        """Return the index of the last block that starts at or before `item`, or -1."""
         return bisect_right(self._blocks, item, key=lambda block: block.ranges[0]) - 1
 
     def discard(self, key: bytes, end: bytes, watcher: Watcher) -> None:
@@ -124,6 +126,7 @@ class WatcherGroup:
         self._exact: dict[bytes, WatcherSet] = {}
         self._prefixes: dict[bytes, WatcherSet] = {}
         self._lengths: Counter[int] = Counter()
+        """The number of prefix watchers, by the length of the prefix."""
         self._used_lengths: tuple[int, ...] = ()
         self._ranges = RangeTable()
 

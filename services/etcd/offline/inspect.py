@@ -39,10 +39,10 @@ def _open(data: DataDir) -> WalSummary:
             f"{data.path} contains no member data", "pass the --data-dir that the member uses"
         )
     data.lock()
-    found = scan_wal(data.wal())
-    if found is None:
+    wal_summary = scan_wal(data.wal())
+    if wal_summary is None:
         raise BootstrapError(f"{data.path} contains no WAL")
-    return found
+    return wal_summary
 
 
 def verify(path: Path, wal_dir: Path | None) -> VerifyResult:
@@ -51,25 +51,25 @@ def verify(path: Path, wal_dir: Path | None) -> VerifyResult:
     Raises StorageError, CorruptDumpError or BootstrapError.
     """
     data = DataDir(path, wal_dir)
-    found = _open(data)
+    wal_summary = _open(data)
     store = SnapshotStore(data.snap())
     machine = StateMachine()
     names = store.names()
     for name in names:
-        for _ in read_chunks(store.files, name):
+        for _ in read_chunks(store.files, name):  # reading verifies the checksums
             continue
-    marks = store.newest(found.marks)
+    marks = store.newest(wal_summary.marks)
     if marks:
         machine.load(store.read(marks[0]))
     data.unlock()
     return VerifyResult(
-        data.identity(),
-        len(found.headers),
-        found.headers[0].index,
-        found.last_index,
-        found.state.commit,
-        len(names),
-        machine.store.revision,
+        identity=data.identity(),
+        segments=len(wal_summary.headers),
+        first_index=wal_summary.headers[0].index,
+        last_index=wal_summary.last_index,
+        commit=wal_summary.state.commit,
+        snapshots=len(names),
+        revision=machine.store.revision,
     )
 
 
@@ -93,9 +93,9 @@ def defragment(path: Path) -> str:
 def dump(path: Path, wal_dir: Path | None, start: int) -> Iterator[str]:
     """Yield the WAL as text, one line per record or Raft entry, starting at index `start`."""
     data = DataDir(path, wal_dir)
-    found = _open(data)
-    first = max(start, found.headers[0].index)
-    for kind, payload in replay(data.wal(), found, first):
+    wal_summary = _open(data)
+    first = max(start, wal_summary.headers[0].index)
+    for kind, payload in replay(data.wal(), wal_summary, first):
         if kind is RecordType.STATE:
             state = decode_state(payload)
             yield f"state     term {state.term} vote {state.vote:x} commit {state.commit}"

@@ -79,7 +79,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     machine = StateMachine()
     with open_snapshot(path) as reader:
         store_dump = backup.read(reader, machine, bump)
-    if skip_hash_check:  # Nothing vouches for the records, so see that a member could load them.
+    if skip_hash_check:  # The records are unverified, so check that a member could load them.
         Store().load(store_dump)
     cluster = parse_cluster(target.initial_cluster)
     try:
@@ -90,6 +90,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
     own = next(member for member in members if member.name == target.name)
     for member in members:
         machine.cluster.add(member)
+    # The cluster ID also depends on the data, so only members with the same data can connect.
     origin = b"%s+%d" % (digest, bump)
     if len(members) == 1:  # No other member has to arrive at the same ID.
         origin = secrets.token_bytes()

@@ -58,7 +58,8 @@ def _status(reader: BoltReader) -> Status:
             crc = crc32c(b"".join(chain.from_iterable(leaf)), crc)
             keys += len(leaf)
             if bucket == b"key":
-                revision = int.from_bytes(leaf[-1][0][:8], "big")
+                last_key, _ = leaf[-1]  # it starts with the main revision, in 8 bytes
+                revision = int.from_bytes(last_key[:8], "big")
     return Status(crc, revision, keys, reader.size)
 
 
@@ -68,6 +69,7 @@ def check_digest(path: Path) -> bytes:
     Raises CorruptError.
     """
     size = path.stat().st_size
+    # The database is a whole number of sectors long, and the checksum is appended to it.
     if size % _SECTOR_SIZE != _DIGEST_SIZE:
         raise CorruptError(
             str(path),
@@ -76,17 +78,17 @@ def check_digest(path: Path) -> bytes:
             "pass --skip-hash-check for a database that was copied from a data directory",
         )
     digest = hashlib.sha256()
-    left = size - _DIGEST_SIZE
+    bytes_left = size - _DIGEST_SIZE
     with path.open("rb") as file:
-        while left:
-            block = file.read(min(_BLOCK_SIZE, left))
+        while bytes_left:
+            block = file.read(min(_BLOCK_SIZE, bytes_left))
             digest.update(block)
-            left -= len(block)
+            bytes_left -= len(block)
         expected = file.read()
     if expected != digest.digest():
-        found = f"expected sha256 {expected.hex()}, got {digest.hexdigest()}"
+        problem = f"expected sha256 {expected.hex()}, got {digest.hexdigest()}"
         raise CorruptError(
-            str(path), 0, found, "save the snapshot again, or use a different snapshot"
+            str(path), 0, problem, "save the snapshot again, or use a different snapshot"
         )
     digest.update(expected)
     return digest.digest()

@@ -29,8 +29,9 @@ def refuse_http(data: bytes, host: str) -> bytes:
     request = _REQUEST.match(data)
     if request is None:
         return b""
-    message, hint = _UPSTREAM if request[1].startswith(_UPSTREAM_PATHS) else _CLIENT
-    if request[1] != b"/version":  # Upstream's members ask for it too.
+    path = request[1]
+    message, hint = _UPSTREAM if path.startswith(_UPSTREAM_PATHS) else _CLIENT
+    if path != b"/version":  # Upstream's members ask for it too, so it may not be a client.
         _warn_once(host, message, hint)
     body = f"{message}; {hint}\n"
     head = f"HTTP/1.1 404 Not Found\r\nContent-Length: {len(body)}\r\nConnection: close"
@@ -40,7 +41,8 @@ def refuse_http(data: bytes, host: str) -> bytes:
 async def refuse_upstream(url: str, context: ssl.SSLContext | None) -> None:
     """Raise UpstreamPeerError if upstream etcd serves a peer URL.
 
-    It takes our handshake for an incomplete HTTP request, and so it never responds to that.
+    Upstream etcd reads our handshake as an incomplete HTTP request and never responds, so this
+    function identifies it by its response to `GET /version`.
     """
     address = address_of(url)
     if address.path:

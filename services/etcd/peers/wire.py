@@ -4,6 +4,7 @@
     hello          magic | version u16 | purpose u8 | cluster u64 | sender u64 | receiver u64
     welcome        version u16
     refused, gone  error message
+    message        fixed fields (see `encode_message`) | context | snapshot mark | entries
 
 Integers are little-endian. The CRC-32C covers kind and body.
 """
@@ -28,6 +29,7 @@ MAX_FRAME: Final = 1 << 30
 MAX_HANDSHAKE_FRAME: Final = 1 << 16
 _MAGIC: Final = b"STRKPEER"
 _HTTP: Final = int.from_bytes(b"HTTP", "little")
+"""The start of an HTTP response, when it is read as a frame's length."""
 _FRAME: Final = Struct("<IIB")
 _HELLO: Final = Struct("<8sHBQQQ")
 _WELCOME: Final = Struct("<H")
@@ -134,7 +136,7 @@ class FrameReader:
                         raise PeerError("it responds in HTTP: it is upstream etcd or a client URL")
                     raise PeerError(f"invalid frame length: {length} bytes")
                 start = at + _FRAME.size
-                end = at + 8 + length
+                end = start + length - 1  # the length includes the kind byte
                 if end > len(buffer):
                     break
                 body = bytes(memoryview(buffer)[start:end])
@@ -159,8 +161,8 @@ def encode_message(message: Message, block: bytes | None = None) -> bytes:
         block = encode_entries(message.entries) if message.entries else b""
     mark = b""
     if message.snapshot:
-        s = message.snapshot
-        mark = SnapshotMark(s.index, s.term, s.conf_state).encode()
+        snapshot = message.snapshot
+        mark = SnapshotMark(snapshot.index, snapshot.term, snapshot.conf_state).encode()
     header = _MESSAGE.pack(
         message.type,
         message.reject,
@@ -184,14 +186,29 @@ def decode_message(body: bytes) -> Message:
     A snapshot in the message has only metadata, because its contents are transferred as a file.
     """
     try:
-        kind, reject, to, sender, term, log_term, index, commit, vote, hint, context, mark = (
-            _MESSAGE.unpack_from(body)
+        (
+            kind,
+            reject,
+            to,
+            sender,
+            term,
+            log_term,
+            index,
+            commit,
+            vote,
+            hint,
+            context_size,
+            mark_size,
+        ) = _MESSAGE.unpack_from(body)
+        mark_start = _MESSAGE.size + context_size
+        entries_start = mark_start + mark_size
+        if len(body) < entries_start:
+            raise PeerError(
+                f"malformed message: {len(body)} bytes, expected at least {entries_start}"
+            )
+        entries: list[Entry] = (
+            decode_entries(body[entries_start:]) if len(body) > entries_start else []
         )
-        marks = _MESSAGE.size + context
-        block = marks + mark
-        if len(body) < block:
-            raise PeerError(f"malformed message: {len(body)} bytes, expected at least {block}")
-        entries: list[Entry] = decode_entries(body[block:]) if len(body) > block else []
         return Message(
             type=_TYPES.get(kind) or MessageType(kind),
             to=to,
@@ -202,10 +219,10 @@ def decode_message(body: bytes) -> Message:
             entries=entries,
             commit=commit,
             vote=vote,
-            snapshot=_snapshot(body[marks:block]) if mark else None,
+            snapshot=_snapshot(body[mark_start:entries_start]) if mark_size else None,
             reject=reject,
             reject_hint=hint,
-            context=body[_MESSAGE.size : marks],
+            context=body[_MESSAGE.size : mark_start],
         )
     except (error, ValueError) as cause:
         raise PeerError(f"malformed message: {cause}") from None

@@ -33,13 +33,13 @@ def ensure_auto_tls(config: Config) -> Config:
     Raises:
         OptionError: a certificate cannot be written.
     """
-    v = config.extra
+    flags = config.extra
     client = config.client_tls
     peer = config.peer_tls
-    if v["auto_tls"]:
+    if flags["auto_tls"]:
         urls = (*config.listen_client_urls, *config.listen_client_http_urls)
         client = _auto_tls_files(config, "client", client, urls)
-    if v["peer_auto_tls"]:
+    if flags["peer_auto_tls"]:
         peer = _auto_tls_files(config, "peer", peer, config.listen_peer_urls)
     return replace(config, client_tls=client, peer_tls=peer)
 

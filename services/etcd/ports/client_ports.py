@@ -38,14 +38,14 @@ _GRPC_OVERHEAD_BYTES = 512 << 10
 
 def limits_of(config: Config) -> Limits:
     """Return the transport limits that the flags configure."""
-    v = config.extra
+    flags = config.extra
     return Limits(
-        message=v["max_request_bytes"] + _GRPC_OVERHEAD_BYTES,
-        streams=min(v["max_concurrent_streams"], Limits().streams),
+        message=flags["max_request_bytes"] + _GRPC_OVERHEAD_BYTES,
+        streams=min(flags["max_concurrent_streams"], Limits().streams),
         keepalive=Keepalive(
-            min_time=v["grpc_keepalive_min_time"],
-            interval=v["grpc_keepalive_interval"],
-            timeout=v["grpc_keepalive_timeout"],
+            min_time=flags["grpc_keepalive_min_time"],
+            interval=flags["grpc_keepalive_interval"],
+            timeout=flags["grpc_keepalive_timeout"],
         ),
     )
 
@@ -77,8 +77,9 @@ class ClientPorts:
                 "client TLS key/cert (--cert-file, --key-file) must be provided for "
                 f"{kind} url {url}"
             )
-        clients = self._config.listen_client_urls
-        if url in clients and url.replace(":", "s:", 1) in clients:
+        client_urls = self._config.listen_client_urls
+        tls_url = url.replace(":", "s:", 1)  # http: becomes https:, and unix: becomes unixs:
+        if url in client_urls and tls_url in client_urls:
             return ()  # the socket of the matching TLS URL serves both schemes
         sockets = bind_url(url, self._config.extra["socket_reuse_port"])
         for sock in sockets:
@@ -93,20 +94,21 @@ class ClientPorts:
     async def open_metrics(self, node: Node) -> None:
         """Create all servers, and start serving the metrics URLs."""
         config = self._config
-        v = self._config.extra
+        flags = self._config.extra
         services = Services(node)
         limits = limits_of(config)
         raft = node.replica.node
         api = HttpApi(
             node.machine,
             node.consensus,
-            lambda: registry.render(),
+            lambda: registry.render(),  # the registry is created below, and needs this API
             lambda: debug_vars.render(raft.status()),
             lambda: services.base.is_learner,
         )
         gateway = WebSockets(Gateway(services, limits.message).handle, limits.message)
-        gateway_enabled: bool = v["enable_grpc_gateway"]
-        v2 = self._v2 = _v2_api(node) if v["enable_v2"] else None
+        gateway_enabled: bool = flags["enable_grpc_gateway"]
+        v2 = _v2_api(node) if flags["enable_v2"] else None
+        self._v2 = v2
 
         def route(request: HttpRequest) -> Reply:
             if v2 is not None and request.path.startswith("/v2/"):
@@ -123,23 +125,27 @@ class ClientPorts:
                 return await no_http(request)
             return await api.handle(request)
 
-        rules = http_access.AccessRules(v["cors"], v["host_whitelist"])
+        rules = http_access.AccessRules(flags["cors"], flags["host_whitelist"])
         cert_auth = gateway_enabled and node.settings.client_cert_auth and not services.strict
-        canonical = http_access.for_users_only(services.strict, redirecting(route, gateway_enabled))
+        redirected = http_access.for_users_only(
+            services.strict, redirecting(route, gateway_enabled)
+        )
         http = http_access.with_access_control(
-            rules, lambda: cert_auth and node.machine.auth.enabled, canonical
+            rules, lambda: cert_auth and node.machine.auth.enabled, redirected
         )
         separate_http = bool(config.listen_client_http_urls)
         self._main = Server(
             MethodTable(services.methods()), no_http if separate_http else http, limits
         )
         self._http = Server(MethodTable(()), http, limits)
-        secured = http_access.for_users_only(services.strict, metrics_only)
+        metrics_for_users = http_access.for_users_only(services.strict, metrics_only)
         metrics = Server(
-            MethodTable(()), lambda r: secured(r) if r.peer.tls else metrics_only(r), limits
+            MethodTable(()),
+            lambda r: metrics_for_users(r) if r.peer.tls else metrics_only(r),
+            limits,
         )
         self._servers += [self._main, self._http, metrics]
-        extensive = v["metrics"] == "extensive"
+        extensive = flags["metrics"] == "extensive"
         registry = node_metrics.register(node, self._main, api.counts, extensive)
         if v2 is not None:
             v2.register_metrics(registry)
@@ -161,8 +167,9 @@ class ClientPorts:
     async def _serve(self, server: Server, urls: Collection[str]) -> None:
         for url in urls:
             secure = url.startswith(("https:", "unixs:"))
-            plain = url.replace("s:", ":", 1) in urls
-            await server.serve(self._sockets[url], self._tls if secure else None, plain)
+            plain_url = url.replace("s:", ":", 1)
+            also_plain = plain_url in urls
+            await server.serve(self._sockets[url], self._tls if secure else None, also_plain)
             how = "securely" if secure else "insecurely"
             log.info("serving client traffic %s", how, extra={"fields": {"address": url}})
 

@@ -66,7 +66,9 @@ class HttpApi:
         if path == "/metrics":
             return _ok_response("text/plain; version=0.0.4; charset=utf-8", self._metrics())
         probe, slash, check_name = path.removeprefix("/").partition("/")
-        is_probe = probe in _PROBES and bool(slash) is bool(check_name)
+        # A probe's path is like /readyz or /readyz/non_learner, but not /readyz/.
+        lacks_check_name = bool(slash) and not check_name
+        is_probe = probe in _PROBES and not lacks_check_name
         if not is_probe and path not in ("/health", "/version", "/debug/vars"):
             return _text_response(404, "404 page not found\n")
         if request.method != "GET":
@@ -95,6 +97,7 @@ class HttpApi:
         return HttpResponse(503 if reason else 200, (_TEXT,), body.encode())
 
     async def _unhealthy(self, excluded: set[str], serializable: bool) -> str:
+        """Return why the member is unhealthy, or "" if it is healthy."""
         for alarm in self._machine.alarms.get():
             name = rpc_pb2.AlarmType.Name(alarm.alarm)
             if name not in excluded:
@@ -130,7 +133,10 @@ class HttpApi:
             self.counts.failures += 1
             return _text_response(503, "".join(lines) + f"{probe} check failed\n")
         self.counts.success += 1
-        return _text_response(200, ("".join(lines) if "verbose" in query else "") + "ok\n")
+        details = "".join(lines) if "verbose" in query else ""
+        return _text_response(200, details + "ok\n")
+
+    # Each check returns its problem, or "" if it passes.
 
     async def _serializable_read(self) -> str:
         self._machine.store.get(b"a")

@@ -73,27 +73,32 @@ def with_access_control(
     `cert_auth_enabled()` returns whether certificate common names currently identify users.
     """
 
-    any_host = rules.allows_host(ANY)
-    any_origin = rules.headers_for(ANY)
+    allows_any_host = rules.allows_host(ANY)
+    wildcard_cors_headers = rules.headers_for(ANY)  # empty unless all origins are allowed
 
     def handle(request: HttpRequest) -> Reply:
         peer = request.peer
         if peer.tls:
             if request.path.startswith(PREFIXES) and cert_auth_enabled() and peer.common_name:
                 return text_response(400, _COMMON_NAME_REJECTED)
-        elif not any_host:
+        elif not allows_any_host:
             host = host_name(request.header("host"))
             if not rules.allows_host(host):
                 quoted = quote(host.encode("latin-1"))
                 return text_response(421, _UNKNOWN_HOST.format(host=quoted))
-        request.response_headers = any_origin or rules.headers_for(request.header("origin"))
+        request.response_headers = wildcard_cors_headers or rules.headers_for(
+            request.header("origin")
+        )
         return HttpResponse(200) if request.method == "OPTIONS" else handler(request)
 
     return handle
 
 
 def for_users_only(strict: StrictAuth | None, handler: HttpHandler) -> HttpHandler:
-    """Wrap `handler` so that, with `strict`, other clients get only /health and /version."""
+    """Wrap `handler` so that, with `strict`, it serves only the clients that `strict` admits.
+
+    Anybody may get /health and /version, and only root may get /debug/vars.
+    """
     if strict is None:
         return handler
 

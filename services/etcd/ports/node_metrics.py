@@ -35,6 +35,7 @@ from services.lib.transport.methods import Kind
 from services.lib.transport.server import Server
 
 _HANDLING = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+"""The buckets for the latency of RPCs, in seconds."""
 
 
 def register(node: Node, server: Server, health: HealthCounts, extensive: bool) -> Registry:
@@ -48,7 +49,8 @@ def register(node: Node, server: Server, health: HealthCounts, extensive: bool) 
         _observe_calls(registry, server)
     syncs = registry.observed["etcd_disk_wal_fsync_duration_seconds"]
     node.observe_sync = syncs.histograms[()].observe
-    node.machine.observe = node.hub.observe = registry.observe
+    node.machine.observe = registry.observe
+    node.hub.observe = registry.observe
     return registry
 
 
@@ -63,8 +65,9 @@ def _node(node: Node, health: HealthCounts) -> Iterable[Family]:
         return [("", labels, 1)]
 
     def cluster_version() -> list[Sample]:
-        full = machine.cluster.version or CLUSTER_VERSION
-        return info_sample(cluster_version=full.rpartition(".")[0])
+        full_version = machine.cluster.version or CLUSTER_VERSION
+        major_minor = full_version.rpartition(".")[0]
+        return info_sample(cluster_version=major_minor)
 
     # fmt: off
     return (
@@ -210,20 +213,22 @@ def _observe_calls(registry: Registry, server: Server) -> None:
 def _observe_batches(registry: Registry, node: Node) -> None:
     """Record apply latencies. Each entry is counted with the mean latency of its batch."""
     fields = internal_pb2.InternalRaftRequest.DESCRIPTOR.fields
-    names = {field.number: _camel_case(field.name) for field in fields}
+    operation_names = {field.number: _camel_case(field.name) for field in fields}
     family = registry.observed["etcd_server_apply_duration_seconds"]
     commits = registry.observed["etcd_disk_backend_commit_duration_seconds"].histograms[()]
-    handled = node.machine.applied_counts
-    handled.clear()
+    applied_counts = node.machine.applied_counts
+    applied_counts.clear()
 
     def applied(seconds: float) -> None:
         commits.observe(seconds)
-        if not handled:
+        if not applied_counts:
             return
-        mean = seconds / sum(handled.values())
-        for (number, ok), times in handled.items():
-            family.observe(mean, (names[number], "true" if ok else "false", "v3"), times)
-        handled.clear()
+        mean = seconds / sum(applied_counts.values())
+        for (field_number, ok), times in applied_counts.items():
+            family.observe(
+                mean, (operation_names[field_number], "true" if ok else "false", "v3"), times
+            )
+        applied_counts.clear()
 
     node.applier.observe = applied
 

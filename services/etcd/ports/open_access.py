@@ -1,4 +1,4 @@
-"""Says so if other hosts can use a member without credentials.
+"""The warning that other hosts can use a member without credentials.
 
 The warning goes to the log, and to the file `notice` in the service's runtime directory, which an
 operating system can show at login. The file follows `auth enable` and `auth disable`.
@@ -35,9 +35,9 @@ def open_urls(config: Config, auth: AuthStore) -> list[str]:
     # - `--strict-cert-auth` demands a certificate even before authentication is enabled. Its
     #   `-deferred` variant does not.
     # Neither case protects the peer URLs.
-    v = config.extra
-    has_guests = auth.v2_guests and v["enable_v2"] and not v["strict_cert_auth"]
-    is_strict = v["strict_cert_auth"] and not v["strict_cert_auth_deferred"]
+    flags = config.extra
+    has_guests = auth.v2_guests and flags["enable_v2"] and not flags["strict_cert_auth"]
+    is_strict = flags["strict_cert_auth"] and not flags["strict_cert_auth_deferred"]
     is_guarded = is_strict or (auth.enabled and not has_guests)
     clients = () if is_guarded else (*config.listen_client_urls, *config.listen_client_http_urls)
     return [
@@ -70,7 +70,10 @@ def report(config: Config, machine: StateMachine, runtime_directory: str) -> Non
         passes None if all clients are affected, as by `auth enable` and `auth disable`.
         """
         nonlocal reported
-        if users is not None or (urls := open_urls(config, machine.auth)) == reported:
+        if users is not None:
+            return
+        urls = open_urls(config, machine.auth)
+        if urls == reported:
             return
         reported = urls
         if urls:

@@ -68,7 +68,7 @@ def ciphers(suites: str) -> str:
 
 
 def peer_contexts(files: TlsFiles, extra: Mapping[str, Any]) -> TlsContexts:
-    """Create the TLS contexts for peer connections, which follow their files.
+    """Create the TLS contexts for peer connections, which reload their files on a change.
 
     Raises OptionError.
     """
@@ -77,13 +77,16 @@ def peer_contexts(files: TlsFiles, extra: Mapping[str, Any]) -> TlsContexts:
     source = _PeerSource(files, extra)
     server = _ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
     client = _ReloadingContext(ssl.PROTOCOL_TLS_CLIENT)
-    server.current = partial(source.context, True)
-    client.current = partial(source.context, False)
+    server.current = partial(source.context, server_side=True)
+    client.current = partial(source.context, server_side=False)
     return TlsContexts(server, client, source.lost_a_ca if extra["strict_cert_auth"] else None)
 
 
 class _ReloadingContext(ssl.SSLContext):
-    """A context that leaves each new connection to `current()`. A real one cannot forget a CA."""
+    """A context that delegates each new connection to the context that `current()` returns.
+
+    The context has to be replaced as a whole, because a CA cannot be removed from an SSLContext.
+    """
 
     current: Callable[[], ssl.SSLContext]
 
@@ -106,8 +109,10 @@ class _PeerSource:
         self._last_compared = self._server
 
     def lost_a_ca(self) -> bool:
-        self.context(True)
-        before, self._last_compared = self._last_compared, self._server
+        """Reload the files if they changed. Return whether a CA was removed since the last call."""
+        self.context(server_side=True)
+        before = self._last_compared
+        self._last_compared = self._server
         return before is not self._server and trusts_less(self._server, before)
 
     def context(self, server_side: bool) -> ssl.SSLContext:
@@ -132,7 +137,7 @@ def _load_peer_contexts(
         if files.trusted_ca:
             server.load_verify_locations(files.trusted_ca)
             client.load_verify_locations(files.trusted_ca)
-        serials = revoked(files.crl)
+        revoked_serials = revoked(files.crl)
     except (OSError, ssl.SSLError) as error:
         raise OptionError(f"cannot set up peer TLS: {error}", "check the PEM files") from error
     if not files.trusted_ca:
@@ -150,5 +155,5 @@ def _load_peer_contexts(
     names = frozenset(files.allowed_common_names)
     hosts = frozenset(files.allowed_hosts)
     client.admission = CertificatePolicy(names, hosts)
-    server.admission = CertificatePolicy(names, hosts, serials)
+    server.admission = CertificatePolicy(names, hosts, revoked_serials)
     return server, client

@@ -85,14 +85,16 @@ class ProxyProgram:
 
     def parse(self, argv: Sequence[str], environ: Mapping[str, str]) -> Flags:
         """Parse `start` and the flags, which take precedence over variables. Raises OptionError."""
+        # Options that are read with `strings` are lists, and their flags may be repeated.
         declared = [
             option.flag._replace(repeated=option.read is strings) for option in self.options
         ]
         arguments = list(argv)
-        name = arguments.pop(first_argument(argv, declared, _DIALECT) or 0)
-        if name != "start":
+        subcommand_index = first_argument(argv, declared, _DIALECT) or 0
+        subcommand = arguments.pop(subcommand_index)
+        if subcommand != "start":
             raise OptionError(
-                f'unknown command "{name}" for "etcd {self.name}"',
+                f'unknown command "{subcommand}" for "etcd {self.name}"',
                 "the only command is start",
                 command=f"etcd {self.name} start --help",
             )

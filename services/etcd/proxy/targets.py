@@ -63,11 +63,11 @@ async def find_targets(flags: Flags, ca_file: str, listeners: Sockets) -> list[T
     targets = targets or [Target(Endpoint.parse(text)) for text in flags["endpoints"]]
     if not targets:
         raise OptionError("no endpoints found", "set --endpoints or --discovery-srv")
-    ports = {listener.getsockname()[1] for listener in listeners}
+    own_ports = {listener.getsockname()[1] for listener in listeners}
     for target in targets:
-        if target.endpoint.port in ports:
+        if target.endpoint.port in own_ports:
             with contextlib.suppress(OSError):  # the name may resolve later
-                await resolve(target.endpoint, listeners)
+                await resolve(target.endpoint, listeners)  # raises if it is the proxy itself
     return targets
 
 
@@ -76,8 +76,10 @@ async def _discover(flags: Flags, ca_file: str) -> list[Target]:
     records = await asyncio.to_thread(
         find_records, domain, "etcd-client", flags["discovery_srv_name"]
     )
-    targets = [Target(Endpoint.parse(each.url), each.priority, each.weight) for each in records]
-    urls = [each.url for each in records]
+    targets = [
+        Target(Endpoint.parse(record.url), record.priority, record.weight) for record in records
+    ]
+    urls = [record.url for record in records]
     log.info("discovered cluster from SRV", extra=fields(srv_server=domain, endpoints=urls))
     if flags["insecure_discovery"]:
         return targets
@@ -122,12 +124,12 @@ async def resolve(endpoint: Endpoint, listeners: Sockets) -> Sequence[str]:
         OptionError: a connection to the endpoint would arrive at one of `listeners`.
     """
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(
+        address_infos = await asyncio.get_running_loop().getaddrinfo(
             endpoint.host, endpoint.port, type=socket.SOCK_STREAM
         )
     except UnicodeError as error:
         raise OSError(f"invalid host name {endpoint.host!r}") from error
-    addresses = [str(entry[4][0]) for entry in found]
+    addresses = [str(sockaddr[0]) for _, _, _, _, sockaddr in address_infos]
     for listener in listeners:
         if listener.fileno() < 0:  # the proxy is shutting down
             continue
@@ -142,6 +144,7 @@ async def resolve(endpoint: Endpoint, listeners: Sockets) -> Sequence[str]:
 
 
 def _reaches(addresses: Iterable[str], listening_on: str, family: int) -> bool:
+    """Return whether one of `addresses` leads to a socket that is bound to `listening_on`."""
     own = ipaddress.ip_address(listening_on)
     for text in addresses:
         address = ipaddress.ip_address(text)
@@ -154,6 +157,7 @@ def _reaches(addresses: Iterable[str], listening_on: str, family: int) -> bool:
 
 
 def _is_local(address: str, family: int) -> bool:
+    """Return whether the address belongs to this host, by trying to bind it."""
     with socket.socket(family) as probe:
         try:
             probe.bind((address, 0))

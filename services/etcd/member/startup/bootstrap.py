@@ -97,10 +97,11 @@ async def prepare(
     if config.join_existing:
         return await _join(config, data, machine, fetch_members)
     if discover is not None:
-        own = member_id(config.advertise_peer_urls, config.token)
-        config = await discover(config, lambda: data.mark_unconfirmed(own))
-        if data.unconfirmed() != own:
-            await _check_used_token(config, own, fetch_members)
+        own_id = member_id(config.advertise_peer_urls, config.token)
+        config = await discover(config, lambda: data.mark_unconfirmed(own_id))
+        if data.unconfirmed() != own_id:
+            # Without the mark, the token was already full, so this member may have run before.
+            await _check_used_token(config, own_id, fetch_members)
     return await _create_cluster(config, data, machine, fetch_members)
 
 
@@ -111,8 +112,8 @@ def _is_unconfirmed(data: DataDir) -> bool:
     """
     if not (data.exists and data.unconfirmed()):
         return False
-    found = scan_wal(data.wal())
-    return found is not None and max(found.last_index, found.state.term) <= _FIRST
+    wal_summary = scan_wal(data.wal())
+    return wal_summary is not None and max(wal_summary.last_index, wal_summary.state.term) <= _FIRST
 
 
 def _clear_unfinished(data: DataDir) -> None:
@@ -121,8 +122,8 @@ def _clear_unfinished(data: DataDir) -> None:
     Raises:
         BootstrapError: the WAL has more entries than a bootstrap writes.
     """
-    found = scan_wal(data.wal())
-    if found is not None and found.last_index > _FIRST:
+    wal_summary = scan_wal(data.wal())
+    if wal_summary is not None and wal_summary.last_index > _FIRST:
         raise BootstrapError(
             f"{data.path} contains a WAL, but member/identity is missing",
             "restore that file; it contains the cluster ID and the member ID",
@@ -139,9 +140,9 @@ def initial_members(config: Config) -> tuple[Member, ...]:
     """Return the members listed in --initial-cluster. Raises BootstrapError."""
     check_new_cluster(config.name, config.initial_cluster, config.advertise_peer_urls)
     # The first snapshot must be identical on all members, and SRV records have no member names.
-    named = not config.extra["discovery_srv"]
+    keep_names = not config.extra["discovery_srv"]
     return tuple(
-        Member(member_id(urls, config.token), tuple(urls), name=name if named else "")
+        Member(member_id(urls, config.token), tuple(urls), name=name if keep_names else "")
         for name, urls in config.initial_cluster.items()
     )
 
@@ -150,30 +151,33 @@ async def _create_cluster(
     config: Config, data: DataDir, machine: StateMachine, fetch_members: FetchMembers
 ) -> StartState:
     members = initial_members(config)
-    own = member_id(config.initial_cluster[config.name], config.token)
-    identity = Identity(cluster_id(m.member_id for m in members), own, config.name)
+    own_id = member_id(config.initial_cluster[config.name], config.token)
+    identity = Identity(cluster_id(m.member_id for m in members), own_id, config.name)
     outcomes = await lost_data.ask_all(fetch_members, _other_urls(config), _PEER_PROBE_TIMEOUT)
-    lost_data.check(own, identity.cluster, (o for o in outcomes.values() if isinstance(o, dict)))
+    responses = (outcome for outcome in outcomes.values() if isinstance(outcome, dict))
+    lost_data.check(own_id, identity.cluster, responses)
     for member in members:
         machine.cluster.add(member)
-    data.mark_unconfirmed(own)
-    start_state = new_member(data, machine, identity, _FIRST, _FIRST)
+    data.mark_unconfirmed(own_id)
+    start_state = new_member(data, machine, identity, index=_FIRST, term=_FIRST)
     start_state.unconfirmed = True
     return start_state
 
 
-async def _check_used_token(config: Config, own: int, fetch_members: FetchMembers) -> None:
+async def _check_used_token(config: Config, own_id: int, fetch_members: FetchMembers) -> None:
     """Refuse a member that a full token lists, unless all others report that it never ran."""
     members = initial_members(config)
     outcomes = await lost_data.ask_all(fetch_members, _other_urls(config))
-    responses = {url: found for url, found in outcomes.items() if isinstance(found, dict)}
+    responses = {url: outcome for url, outcome in outcomes.items() if isinstance(outcome, dict)}
     cluster = cluster_id(m.member_id for m in members)
-    lost_data.check(own, cluster, responses.values())
-    witnesses = {url for url, found in responses.items() if int(found["cluster"], 16) == cluster}
-    others = [m for m in members if m.member_id != own]
+    lost_data.check(own_id, cluster, responses.values())
+    witnesses = {
+        url for url, response in responses.items() if int(response["cluster"], 16) == cluster
+    }
+    others = [m for m in members if m.member_id != own_id]
     if not others or any(witnesses.isdisjoint(m.peer_urls) for m in others):
         evidence = "it is registered under the discovery token, whose cluster is complete"
-        raise lost_data.LostDataError(own, evidence)
+        raise lost_data.LostDataError(own_id, evidence)
 
 
 def _other_urls(config: Config) -> list[str]:
@@ -224,7 +228,7 @@ def begin_log(
     storage = LogStorage()
     storage.start_at(mark)
     storage.set_hard_state(state)
-    return StartState(identity, storage, wal, index, True)
+    return StartState(identity, storage, wal, applied=index, fresh=True)
 
 
 # --- joining an existing cluster
@@ -238,14 +242,14 @@ async def _join(
     response = responses[0]
     members = _add_members(response, machine)
     own = find_joining(config.name, config.initial_cluster, members)
-    lost_data.check(own.member_id, 0, responses)
+    lost_data.check(own.member_id, cluster=0, responses=responses)
     data.confirm()
     history = response.get("history", "")
     identity = Identity(int(response["cluster"], 16), own.member_id, config.name, history)
     wal = Wal(data.wal(), identity.cluster, identity.member)
     data.write_identity(identity)
     log.info("joining cluster %x as member %x", identity.cluster, identity.member)
-    return StartState(identity, LogStorage(), wal, 0, True)
+    return StartState(identity, LogStorage(), wal, applied=0, fresh=True)
 
 
 def _add_members(response: dict[str, Any], machine: StateMachine) -> tuple[Member, ...]:
@@ -261,7 +265,7 @@ async def _fetch_from_peers(
 ) -> Sequence[lost_data.Response]:
     """Return the responses of all reachable peers, the most recent member list first."""
     outcomes = await lost_data.ask_all(fetch_members, _other_urls(config))
-    if responses := [found for found in outcomes.values() if isinstance(found, dict)]:
+    if responses := [outcome for outcome in outcomes.values() if isinstance(outcome, dict)]:
         return sorted(responses, key=lambda response: -response.get("index", 0))
     for url, error in outcomes.items():
         if isinstance(error, UpstreamPeerError):
@@ -280,47 +284,47 @@ def resume(data: DataDir, machine: StateMachine) -> StartState:
     """Restore the member from the snapshot and WAL in its data directory."""
     identity = data.identity()
     files = data.wal()
-    found = scan_wal(files)
-    if found is None:
+    wal_summary = scan_wal(files)
+    if wal_summary is None:
         # The member joined, but stopped before it received any entries.
         wal = Wal(files, identity.cluster, identity.member)
-        return StartState(identity, LogStorage(), wal, 0, False)
+        return StartState(identity, LogStorage(), wal, applied=0, fresh=False)
     storage = LogStorage()
-    mark = _load_newest(SnapshotStore(data.snap()), found, machine)
+    mark = _load_newest(SnapshotStore(data.snap()), wal_summary, machine)
     if mark is not None:
         storage.start_at(mark)
-    elif found.headers[0].index > 1:
+    elif wal_summary.headers[0].index > 1:
         raise CorruptError(
-            files.path(found.headers[0].name), 0, "the snapshot before this WAL is missing"
+            files.path(wal_summary.headers[0].name), 0, "the snapshot before this WAL is missing"
         )
     applied = mark.index if mark is not None else 0
-    _read_log(data, found, storage, applied)
-    state = found.state
+    _read_log(data, wal_summary, storage, applied)
+    state = wal_summary.state
     commit = max(state.commit, applied)
     if commit > storage.last_index():
         raise CorruptError(
-            files.path(found.headers[-1].name),
-            found.tail.end,
+            files.path(wal_summary.headers[-1].name),
+            wal_summary.tail.end,
             f"entry {commit} was committed, but the log ends at {storage.last_index()}",
         )
     storage.set_hard_state(HardState(state.term, state.vote, commit))
-    wal = Wal.resume(files, found)
+    wal = Wal.resume(files, wal_summary)
     log.info(
         "restarting at entry %d, term %d, snapshot index %d",
         storage.last_index(),
         state.term,
         applied,
     )
-    return StartState(identity, storage, wal, applied, False)
+    return StartState(identity, storage, wal, applied, fresh=False)
 
 
 def _load_newest(
-    store: SnapshotStore, found: WalSummary, machine: StateMachine
+    store: SnapshotStore, wal_summary: WalSummary, machine: StateMachine
 ) -> SnapshotMark | None:
     """Load the newest valid snapshot from which the WAL continues without a gap."""
     last_error: StorageError | None = None
-    for mark in store.newest(found.marks):
-        if found.headers[0].index > mark.index + 1:
+    for mark in store.newest(wal_summary.marks):
+        if wal_summary.headers[0].index > mark.index + 1:
             break
         try:
             machine.load(store.read(mark))
@@ -336,10 +340,10 @@ def _load_newest(
     return None
 
 
-def _read_log(data: DataDir, found: WalSummary, storage: LogStorage, applied: int) -> None:
-    if found.last_index <= applied:
+def _read_log(data: DataDir, wal_summary: WalSummary, storage: LogStorage, applied: int) -> None:
+    if wal_summary.last_index <= applied:
         return
-    for kind, payload in replay(data.wal(), found, applied + 1):
+    for kind, payload in replay(data.wal(), wal_summary, applied + 1):
         if kind is RecordType.ENTRIES:
             storage.append(decode_entries(payload))
         elif kind is RecordType.SNAPSHOT:

@@ -80,9 +80,11 @@ async def discover(config: Config, never_ran: Callable[[], None] = lambda: None)
         ClusterFullError: other members have taken all places.
         BootstrapError: the token is invalid, or an ID or name is taken.
     """
-    own = f"{member_id(config.advertise_peer_urls, config.token):x}"
+    own_id = f"{member_id(config.advertise_peer_urls, config.token):x}"
     entry = ",".join(f"{config.name}={url}" for url in config.advertise_peer_urls)
-    return replace(config, initial_cluster=await _wait_for_members(config, {own: entry}, never_ran))
+    return replace(
+        config, initial_cluster=await _wait_for_members(config, {own_id: entry}, never_ran)
+    )
 
 
 async def look_up(config: Config) -> tuple[str, ...]:
@@ -94,25 +96,27 @@ async def look_up(config: Config) -> tuple[str, ...]:
 
 
 async def _wait_for_members(
-    config: Config, own: Mapping[str, str], never_ran: Callable[[], None]
+    config: Config, own_entry: Mapping[str, str], never_ran: Callable[[], None]
 ) -> Members:
-    """Register the entry in `own`, if there is one, and poll until the cluster is complete."""
+    """Register `own_entry`, unless it is empty, and poll until the cluster is complete."""
     delays = _BACKOFF.delays()
-    logged = ""
+    logged_status = ""
     async with aclosing(_connect(config)) as service:
         while True:
             try:
                 size, entries = await service.read()
                 # Validate before registering: a bad entry would break the token for all members.
-                members = _initial_members(entries, size, own)
-                misfits = _misfits(entries, size, config.token) if own else []
-                if misfits and misfits[0] == next(iter(entries)):
+                members = _initial_members(entries, size, own_entry)
+                misfits = _misfits(entries, size, config.token) if own_entry else []
+                first_entry_misfits = bool(misfits) and misfits[0] == next(iter(entries))
+                if first_entry_misfits:
                     raise BootstrapError(_misfit_message(misfits[0], entries), _SAME_TEXT_HINT)
                 if len(entries) < size:
                     never_ran()
-                for member in own.keys() - entries.keys():
-                    await service.register(member, own[member])
-                if len(members) == size and own.keys() <= entries.keys():
+                for member in own_entry.keys() - entries.keys():
+                    await service.register(member, own_entry[member])
+                own_is_listed = own_entry.keys() <= entries.keys()
+                if len(members) == size and own_is_listed:
                     for misfit in misfits:
                         fields = {"hint": _SAME_TEXT_HINT}
                         log.warning(_misfit_message(misfit, entries), extra={"fields": fields})
@@ -128,10 +132,10 @@ async def _wait_for_members(
             except OSError as error:
                 level = logging.WARNING
                 status = f"cannot reach the service, trying again: {error}"
-            if status != logged:
+            if status != logged_status:
                 log.log(level, "discovery: %s", status)
                 delays = _BACKOFF.delays()
-                logged = status
+                logged_status = status
             await asyncio.sleep(next(delays))
 
 
@@ -144,32 +148,37 @@ def _connect(config: Config) -> Service:
     return V3Service(config.extra)
 
 
-def _initial_members(entries: Mapping[str, str], size: int, own: Mapping[str, str]) -> Members:
-    """Return the initial members so far, as they will be once `own` is registered."""
-    unregistered = {member: entry for member, entry in own.items() if member not in entries}
-    first = dict(islice({**entries, **unregistered}.items(), size))
-    listed = ",".join(first.values())
+def _initial_members(
+    entries: Mapping[str, str], size: int, own_entry: Mapping[str, str]
+) -> Members:
+    """Return the initial members so far, as they will be once `own_entry` is registered."""
+    unregistered = {member: entry for member, entry in own_entry.items() if member not in entries}
+    initial_entries = dict(islice({**entries, **unregistered}.items(), size))
+    listed = ",".join(initial_entries.values())
     try:
         members = parse_cluster(listed)
     except OptionError as error:
         raise BootstrapError(f"discovery: invalid URL in {listed!r}", _NEW_TOKEN_HINT) from error
-    if not own.keys() <= first.keys():
+    if not own_entry.keys() <= initial_entries.keys():
         raise ClusterFullError(size, _peer_urls(members))
-    for member, entry in own.items():
-        if first[member] != entry:
+    for member, entry in own_entry.items():
+        if initial_entries[member] != entry:
             raise BootstrapError(
-                f"discovery: found duplicate id, registered as {first[member]}",
+                f"discovery: found duplicate id, registered as {initial_entries[member]}",
                 "give each member its own --initial-advertise-peer-urls; if this one replaces a "
                 f"member whose data is lost, {REPLACE_HINT}",
             )
-    if len(members) != len(first):
+    if len(members) != len(initial_entries):
         hint = "give each member its own --name"
         raise BootstrapError(f"discovery: found duplicate name in {listed}", hint)
     return members
 
 
 def _misfits(entries: Mapping[str, str], size: int, token: str) -> list[str]:
-    """Return the IDs of the initial members that were computed from another text of the token."""
+    """Return the IDs of the initial members that spell the discovery URL differently.
+
+    A member's ID is computed from its peer URLs and `token`, so another spelling gives another ID.
+    """
     return [
         member
         for member, entry in islice(entries.items(), size)

@@ -24,10 +24,10 @@ def find_members(config: Config) -> Config:
     suffix = config.extra["discovery_srv_name"]
     if not domain:
         return config
-    own = resolve(config.advertise_peer_urls)
-    found = find_urls(domain, "etcd-server", suffix)
-    ours = tuple(url for url in found if resolve([url]) & own)
-    if not ours:
+    own_addresses = resolve(config.advertise_peer_urls)
+    srv_urls = find_urls(domain, "etcd-server", suffix)
+    own_urls = tuple(url for url in srv_urls if resolve([url]) & own_addresses)
+    if not own_urls:
         raise BootstrapError(
             f'cannot find local etcd member "{config.name}" in SRV records of {domain}',
             f"no record resolves to {','.join(config.advertise_peer_urls)}",
@@ -35,15 +35,17 @@ def find_members(config: Config) -> Config:
     # A domain may list a member twice, with and without TLS. Prefer the local member's scheme. All
     # members must compute the same list, even if some host names do not resolve yet.
     members: dict[str, tuple[str, ...]] = {config.name: ()}
-    seen: set[tuple[str, int]] = set()
-    scheme = ours[0].partition(":")[0]
-    for url in sorted(found, key=lambda url: url.partition(":")[0] != scheme):
+    seen_endpoints: set[tuple[str, int]] = set()
+    own_scheme = own_urls[0].partition(":")[0]
+    own_scheme_first = sorted(srv_urls, key=lambda url: url.partition(":")[0] != own_scheme)
+    for url in own_scheme_first:
         target = address_of(url)
-        found_at = {(address, port) for _, address, port in resolve([url])}
-        ports = found_at | {(target.host, target.port)}
-        if seen.isdisjoint(ports):
-            name = config.name if url in ours else f"{config.name}/{url}"
+        resolved = {(address, port) for _, address, port in resolve([url])}
+        endpoints = resolved | {(target.host, target.port)}
+        if seen_endpoints.isdisjoint(endpoints):
+            name = config.name if url in own_urls else f"{config.name}/{url}"
             members[name] = (*members.get(name, ()), url)
-        seen |= ports
-    ours = members[config.name] = members[config.name] or ours
-    return replace(config, initial_cluster=members, advertise_peer_urls=ours)
+        seen_endpoints |= endpoints
+    own_urls = members[config.name] or own_urls
+    members[config.name] = own_urls
+    return replace(config, initial_cluster=members, advertise_peer_urls=own_urls)

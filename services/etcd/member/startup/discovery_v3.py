@@ -23,28 +23,30 @@ _REJECTED = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED)
 
 
 class V3Service:
-    """Implements `discovery_protocol.Service`. `v` has the flag values by field name."""
+    """Implements `discovery_protocol.Service`. `flags` has the flag values by field name."""
 
-    def __init__(self, v: Mapping[str, Any]) -> None:
-        self._prefix = posixpath.normpath(f"/_etcd/registry/{v['discovery_token']}")
+    def __init__(self, flags: Mapping[str, Any]) -> None:
+        self._prefix = posixpath.normpath(f"/_etcd/registry/{flags['discovery_token']}")
         with _translated_errors():
-            self._client = Client(client_config(v))
+            self._client = Client(client_config(flags))
 
     async def read(self) -> tuple[int, dict[str, str]]:
         size_key = f"{self._prefix}/_config/size"
         with _translated_errors():
-            size = await self._client.kv.get(size_key)
-            if not size.kvs:
+            size_response = await self._client.kv.get(size_key)
+            if not size_response.kvs:
                 raise BootstrapError(
                     f"discovery: size key not found at {size_key}",
                     "check --discovery-token, or put the cluster size in that key",
                 )
-            found = await self._client.kv.get(f"{self._prefix}/members/", prefix=True)
-        return parse_size(_text(size.kvs[0].value)), {
+            members_response = await self._client.kv.get(f"{self._prefix}/members/", prefix=True)
+        cluster_size = parse_size(_text(size_response.kvs[0].value))
+        entries = {
             _text(kv.key).rpartition("/")[2]: _text(kv.value)
-            for kv in sorted(found.kvs, key=lambda kv: kv.create_revision)
+            for kv in sorted(members_response.kvs, key=lambda kv: kv.create_revision)
             if b"=" in kv.value  # upstream members skip other values too, and all must agree
         }
+        return cluster_size, entries
 
     async def register(self, member: str, entry: str) -> None:
         with _translated_errors():
@@ -54,26 +56,26 @@ class V3Service:
         await self._client.close()
 
 
-def client_config(v: Mapping[str, Any]) -> ClientConfig:
+def client_config(flags: Mapping[str, Any]) -> ClientConfig:
     """Return the client settings that the `--discovery-*` flags describe. Raises ConfigError."""
     ca, certificate, key = (
         Path(file) if file else None
-        for file in (v["discovery_cacert"], v["discovery_cert"], v["discovery_key"])
+        for file in (flags["discovery_cacert"], flags["discovery_cert"], flags["discovery_key"])
     )
-    skip_verify = v["discovery_insecure_skip_tls_verify"]
-    secure = ca or certificate or key or skip_verify or not v["discovery_insecure_transport"]
-    user = v["discovery_user"]
-    password = v["discovery_password"]
+    skip_verify = flags["discovery_insecure_skip_tls_verify"]
+    secure = ca or certificate or key or skip_verify or not flags["discovery_insecure_transport"]
+    user = flags["discovery_user"]
+    password = flags["discovery_password"]
     if not password:
         user, _, password = user.partition(":")
     return ClientConfig(
-        endpoints=tuple(sorted(v["discovery_endpoints"])),
+        endpoints=tuple(sorted(flags["discovery_endpoints"])),
         tls=Tls(ca, certificate, key, skip_verify=skip_verify) if secure else None,
         credentials=Credentials(user, password) if user else None,
-        timeout=v["discovery_dial_timeout"] + v["discovery_request_timeout"] or None,
-        dial_timeout=v["discovery_dial_timeout"] or ClientConfig().dial_timeout,
-        keepalive_time=v["discovery_keepalive_time"] or 7200.0,
-        keepalive_timeout=v["discovery_keepalive_timeout"] or ClientConfig().keepalive_timeout,
+        timeout=(flags["discovery_dial_timeout"] + flags["discovery_request_timeout"]) or None,
+        dial_timeout=flags["discovery_dial_timeout"] or ClientConfig().dial_timeout,
+        keepalive_time=flags["discovery_keepalive_time"] or 7200.0,
+        keepalive_timeout=flags["discovery_keepalive_timeout"] or ClientConfig().keepalive_timeout,
     )
 
 

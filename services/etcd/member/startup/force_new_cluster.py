@@ -21,6 +21,8 @@ from services.etcd.storage.layout import DataDir
 
 log = logging.getLogger("strake.etcd.server")
 
+_NO_SIZE_LIMIT = 1 << 62
+
 
 def force_single_member(
     data: DataDir, machine: StateMachine, start_state: StartState
@@ -50,7 +52,7 @@ def apply_log(machine: StateMachine, start_state: StartState) -> None:
     last = storage.last_index()
     if last < first:
         return
-    for entry in storage.entries(first, last + 1, 1 << 62):
+    for entry in storage.entries(first, last + 1, _NO_SIZE_LIMIT):
         change = change_of_entry(entry)
         if change is None:
             machine.apply(entry.index, entry.term, entry.data, 0.0)

@@ -48,13 +48,17 @@ def removed_error(own: int) -> LostDataError:
 def check(own: int, cluster: int, responses: Iterable[Response]) -> None:
     """Raise LostDataError if a peer knows that the member ran, or that it was removed.
 
-    With a `cluster` of 0, a peer that does not list the member may just be behind.
+    A peer of `cluster` that does not list the member has removed it. Pass 0 to skip that test when
+    a peer may just be behind.
     """
     for response in responses:
         listed = next((m for m in response["members"] if int(m["id"], 16) == own), None)
         if listed is None and int(response["cluster"], 16) == cluster:
             raise removed_error(own)
-        if listed and (listed.get("clientURLs") or f"{own:x}" in response.get("heard", ())):
+        if not listed:
+            continue
+        has_published = bool(listed.get("clientURLs"))
+        if has_published or f"{own:x}" in response.get("heard", ()):
             raise LostDataError(own, "another member knows that it ran")
 
 
@@ -87,6 +91,8 @@ async def confirm(
             raise removed_error(own)
         responses = [outcome for outcome in outcomes if isinstance(outcome, dict)]
         check(own, cluster, responses)
-        if 2 * (len(responses) + 1) > len(others) + 1:
+        agreeing = len(responses) + 1  # including this member
+        cluster_size = len(others) + 1
+        if 2 * agreeing > cluster_size:
             return
         await asyncio.sleep(next(delays))

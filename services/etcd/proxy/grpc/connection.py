@@ -27,6 +27,8 @@ from services.lib.transport.hpack import Decoder
 _STREAM_WINDOW = 1 << 20
 """The bytes that a member can send on a paused stream."""
 _MAX_HEADER_BLOCK = 1 << 20
+_PRIORITY_BYTES = 5
+"""The size of the priority fields that a HEADERS frame may start with."""
 
 
 class Connection(asyncio.Protocol):
@@ -44,11 +46,14 @@ class Connection(asyncio.Protocol):
         self._header_flags = 0
         self._streams: dict[int, Stream] = {}
         self._queued: dict[Stream, None] = {}
+        """The calls that wait for the member to allow another stream."""
         self._blocked: dict[Stream, None] = {}
+        """The streams whose data waits for flow control."""
         self._next_sid = 1
         self._max_streams = 0
         """0 until the member's first SETTINGS frame has arrived."""
-        self._initial_window = self._window = frames.DEFAULT_WINDOW
+        self._initial_window = frames.DEFAULT_WINDOW
+        self._window = frames.DEFAULT_WINDOW
         self._unacknowledged = 0
         self.last_read = self._loop.time()
         self.retired: asyncio.Future[str] = self._loop.create_future()
@@ -192,14 +197,16 @@ class Connection(asyncio.Protocol):
         at = 0
         try:
             while len(data) - at >= frames.FRAME_HEADER.size:
-                head, flags, sid = frames.FRAME_HEADER.unpack_from(data, at)
-                if head >> 8 > frames.MIN_FRAME:
+                length_and_kind, flags, sid = frames.FRAME_HEADER.unpack_from(data, at)
+                length = length_and_kind >> 8
+                kind = length_and_kind & 0xFF
+                if length > frames.MIN_FRAME:
                     raise TransportError("the endpoint does not speak HTTP/2")
                 start = at + frames.FRAME_HEADER.size
-                if start + (head >> 8) > len(data):
+                if start + length > len(data):
                     break
-                at = start + (head >> 8)
-                self._on_frame(head & 0xFF, flags, sid & frames.MAX_STREAM_ID, data[start:at])
+                at = start + length
+                self._on_frame(kind, flags, sid & frames.MAX_STREAM_ID, data[start:at])
         except TransportError as error:
             self.abort(error.message)
         self._input = data[at:]
@@ -213,15 +220,18 @@ class Connection(asyncio.Protocol):
         elif kind == frames.WINDOW_UPDATE:
             self._on_window_update(stream, sid, _uint31(payload))
         elif kind == frames.RST_STREAM and stream is not None:
-            error = Refused if _uint31(payload) == ErrorCode.REFUSED_STREAM else Interrupted
-            self._end(stream, error(f"the member reset the stream with code {_uint31(payload)}"))
+            code = _uint31(payload)
+            error_type = Refused if code == ErrorCode.REFUSED_STREAM else Interrupted
+            self._end(stream, error_type(f"the member reset the stream with code {code}"))
         elif kind == frames.SETTINGS and not flags & frames.ACK:
             self._on_settings(dict(frames.parse_settings(payload)))
         elif kind == frames.PING and not flags & frames.ACK:
             self._write(frames.ping(payload, ack=True))
         elif kind == frames.GOAWAY:
-            self.retire(f"the member sent GOAWAY {payload[8:].decode(errors='replace')}".strip())
-            for unseen in [s for s in self._streams.values() if s.sid > _uint31(payload)]:
+            last_seen_sid = _uint31(payload)
+            debug_text = payload[8:].decode(errors="replace")  # after that ID and an error code
+            self.retire(f"the member sent GOAWAY {debug_text}".strip())
+            for unseen in [s for s in self._streams.values() if s.sid > last_seen_sid]:
                 self._end(unseen, Refused(self.retired.result()))
 
     def _on_data(self, stream: Stream | None, flags: int, payload: bytes) -> None:
@@ -250,7 +260,9 @@ class Connection(asyncio.Protocol):
         if kind == frames.HEADERS:
             self._header_flags = flags
             self._header_block = b""
-            payload = frames.unpad(payload, flags)[5 if flags & frames.PRIORITY_FLAG else 0 :]
+            payload = frames.unpad(payload, flags)
+            if flags & frames.PRIORITY_FLAG:
+                payload = payload[_PRIORITY_BYTES:]
         self._header_block += payload
         if len(self._header_block) > _MAX_HEADER_BLOCK:
             raise TransportError("the endpoint sent too many headers")
@@ -265,7 +277,7 @@ class Connection(asyncio.Protocol):
         if stream is not None:
             stream.window += increment
             self._send_data(stream)
-        elif not sid:
+        elif sid == 0:  # the connection's own window
             self._window += increment
             self._send_blocked()
 
@@ -275,8 +287,8 @@ class Connection(asyncio.Protocol):
         for stream in self._streams.values():
             stream.window += window - self._initial_window
         self._initial_window = window
-        unchanged = self._max_streams or frames.MAX_STREAM_ID
-        self._max_streams = settings.get(frames.MAX_CONCURRENT_STREAMS, unchanged)
+        default_max_streams = self._max_streams or frames.MAX_STREAM_ID
+        self._max_streams = settings.get(frames.MAX_CONCURRENT_STREAMS, default_max_streams)
         self._send_blocked()
         self._start_queued()
 
@@ -286,4 +298,5 @@ class Connection(asyncio.Protocol):
 
 
 def _uint31(payload: bytes) -> int:
+    """Return the number in the first four bytes, without the highest bit."""
     return int.from_bytes(payload[:4], "big") & frames.MAX_STREAM_ID

@@ -26,6 +26,7 @@ KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 _PAUSE = 0.1
 """The minimum number of seconds between two renewals of one lease."""
 _IDLE = 60.0
+"""A stream is closed after an interval of this many seconds without a renewal."""
 
 
 class _RenewalStream:
@@ -59,7 +60,10 @@ class _RenewalStream:
                 waiter.set_exception(error or Interrupted("the renewal was interrupted"))
 
     def _on_response(self, response: bytes) -> None:
-        if self._waiting and not (waiter := self._waiting.popleft()).cancelled():
+        if not self._waiting:
+            return
+        waiter = self._waiting.popleft()
+        if not waiter.cancelled():
             waiter.set_result(response)
 
     def _close_if_idle(self) -> None:
@@ -93,8 +97,8 @@ class Keepalives:
                 await call.drain()
             await pipeline.finish()
 
-    async def _renew(self, flight: tuple[Metadata, int]) -> bytes:
-        token, lease = flight
+    async def _renew(self, token_and_lease: tuple[Metadata, int]) -> bytes:
+        token, lease = token_and_lease
         for _ in range(ATTEMPTS - 1):
             stream = await self._stream(token)
             try:
@@ -103,7 +107,8 @@ class Keepalives:
                 if error.status is not Status.UNAVAILABLE:
                     raise
             await asyncio.sleep(RETRY_DELAY)
-        return await (await self._stream(token)).renew(lease)
+        stream = await self._stream(token)
+        return await stream.renew(lease)
 
     async def _stream(self, token: Metadata) -> _RenewalStream:
         connection = await self._cluster.connected()

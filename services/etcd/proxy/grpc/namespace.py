@@ -40,7 +40,9 @@ class Namespace:
         """Return the cluster's key and range end for those of a client."""
         if end == TO_THE_END:
             return self.prefix + key, prefix_end(self.prefix)
-        return self.prefix + key, end and self.prefix + end
+        if not end:
+            return self.prefix + key, end
+        return self.prefix + key, self.prefix + end
 
     def request(self, kind: type[Message], raw: bytes) -> bytes:
         """Add the prefix to a serialised request. Raises DecodeError."""
@@ -67,6 +69,7 @@ class Namespace:
 
 
 def _rewrite(kind: type[Message], raw: bytes, change: Callable[[str, Any], None]) -> bytes:
+    """Call `change` with the type name and each nested message, and serialise the result."""
     root = kind.FromString(raw)
     unvisited = [root]
     while unvisited:

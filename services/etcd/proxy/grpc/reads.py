@@ -26,8 +26,11 @@ _MAX_BYTES = 64 << 20
 
 def header_of(response: bytes) -> rpc_pb2.ResponseHeader:
     """Return the header of any response. It is field 1 of all of them."""
-    if response[:1] == b"\x0a" and response[1] < 0x80:  # first, as usual: skip the rest
-        response = response[: 2 + response[1]]
+    # Usually the header comes first: its tag, a one-byte length, and its fields. The rest of the
+    # response then need not be parsed.
+    if response[:1] == b"\x0a" and response[1] < 0x80:
+        header_size = response[1]
+        response = response[: 2 + header_size]
     return rpc_pb2.CompactionResponse.FromString(response).header
 
 
@@ -56,7 +59,8 @@ class RangeCache:
         self._responses[request] = response
         self._bytes += len(request) + len(response)
         while len(self._responses) > self._max_entries or self._bytes > self._max_bytes:
-            self._bytes -= sum(map(len, self._responses.popitem(last=False)))
+            old_request, old_response = self._responses.popitem(last=False)
+            self._bytes -= len(old_request) + len(old_response)
 
 
 class Reads:
@@ -83,7 +87,7 @@ class Reads:
             response = await self._ranges.get((call.metadata, raw))
             if self._is_in_order(response, floor):
                 return self._note(response)
-            request.serializable = False
+            request.serializable = False  # the response may be too old, so read linearizably
             raw = request.SerializeToString()
         response = await self._cluster.call(
             RANGE, raw, call.metadata, call.deadline, repeatable=True
@@ -105,15 +109,17 @@ class Reads:
         return self._note(response)
 
     def _is_in_order(self, response: bytes, floor: int | None) -> bool:
+        """Return whether ordering is off, or the response is at least at the revision `floor`."""
         return not self._ordered or (floor is not None and header_of(response).revision >= floor)
 
     def _note(self, response: bytes) -> bytes:
+        """Record the response's revision for ordering, and return the response."""
         if self._ordered:
             self._revision = max(self._revision or 0, header_of(response).revision)
         return response
 
-    async def _cached_range(self, flight: tuple[Metadata, bytes]) -> bytes:
-        metadata, raw = flight
+    async def _cached_range(self, metadata_and_request: tuple[Metadata, bytes]) -> bytes:
+        metadata, raw = metadata_and_request
         request = rpc_pb2.RangeRequest.FromString(raw)
         if (cached := self.cache.get(raw)) is not None:
             with contextlib.suppress(GrpcError):  # then the read itself reports the error
@@ -126,9 +132,11 @@ class Reads:
             self.cache.put(raw, response)
         return response
 
-    async def _check(self, flight: tuple[Metadata, bytes, bytes]) -> rpc_pb2.ResponseHeader:
+    async def _check(
+        self, metadata_and_range: tuple[Metadata, bytes, bytes]
+    ) -> rpc_pb2.ResponseHeader:
         # A member checks the permissions for both branches, and runs only the empty one.
-        metadata, key, end = flight
+        metadata, key, end = metadata_and_range
         read = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True, count_only=True)
         request = rpc_pb2.TxnRequest(failure=[rpc_pb2.RequestOp(request_range=read)])
         raw = request.SerializeToString()

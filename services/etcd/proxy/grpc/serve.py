@@ -51,10 +51,11 @@ async def serve(flags: Flags) -> None:
         WATCH: watches.serve,
         KEEP_ALIVE: keepalives.serve,
     }
-    address = _advertised(flags, listeners)
-    prefix = os.fsencode(flags["resolver_prefix"])
-    registration = Registration(cluster, address, prefix and namespace.prefix + prefix + b"/")
-    if address:
+    advertised = _advertised(flags, listeners)
+    resolver_prefix = os.fsencode(flags["resolver_prefix"])
+    registration_prefix = namespace.prefix + resolver_prefix + b"/" if resolver_prefix else b""
+    registration = Registration(cluster, advertised, registration_prefix)
+    if advertised:
         handlers[MEMBER_LIST] = registration.member_list
 
     monitoring = Monitoring(cluster, member_tls)
@@ -71,13 +72,13 @@ async def serve(flags: Flags) -> None:
     sd_notify("READY=1")
     try:
         async with asyncio.TaskGroup() as background:
-            if prefix:
+            if resolver_prefix:
                 background.create_task(
                     registration.keep_registered(keepalives, flags["resolver_ttl"])
                 )
             if interval := flags["endpoints_auto_sync_interval"]:
                 background.create_task(sync_endpoints(cluster, interval))
-            await asyncio.get_running_loop().create_future()
+            await asyncio.get_running_loop().create_future()  # wait until cancelled
     finally:
         await asyncio.gather(server.stop(_GRACE), metrics_server.stop(0))
         cluster.set_endpoints(())
@@ -89,10 +90,12 @@ def _check_resolver(flags: Flags) -> None:
         raise OptionError("invalid resolver-ttl 0", "--resolver-prefix needs a TTL in seconds")
     if flags["resolver_ttl"] and not flags["resolver_prefix"]:
         raise OptionError('invalid resolver-prefix ""', "--resolver-ttl needs a prefix")
-    if flags["resolver_ttl"] >> 63:
+    if flags["resolver_ttl"] >> 63:  # it does not fit in an int64
         raise OptionError(f"invalid resolver-ttl {flags['resolver_ttl']}", "it is too large")
-    unset = "advertise_client_url" in flags.origins and not flags["advertise_client_url"]
-    if flags["resolver_prefix"] and unset:
+    advertises_nothing = (
+        "advertise_client_url" in flags.origins and not flags["advertise_client_url"]
+    )
+    if flags["resolver_prefix"] and advertises_nothing:
         raise OptionError('invalid advertise-client-url ""', "--resolver-prefix needs an address")
 
 
@@ -118,10 +121,10 @@ def _cluster(flags: Flags, tls: MemberTls, listeners: Sockets) -> Upstream:
 
 
 def _limits(flags: Flags, max_request_bytes: int) -> Limits:
-    most = Limits().streams
+    max_streams = Limits().streams
     return Limits(
         message=max(4 * MIB, max_request_bytes),
-        streams=min(flags["max_concurrent_streams"] or most, most),
+        streams=min(flags["max_concurrent_streams"] or max_streams, max_streams),
         keepalive=Keepalive(
             min_time=flags["grpc_keepalive_min_time"],
             interval=flags["grpc_keepalive_interval"],

@@ -13,6 +13,7 @@ from services.lib.transport.grpc import Assembler, Metadata
 from services.lib.transport.hpack import Encoder
 
 _MAX_TIMEOUT_DIGITS = 99_999_999
+"""The largest number in `grpc-timeout`. Its unit is `m` for milliseconds or `M` for minutes."""
 _STATUSES = {b"%d" % status: status for status in Status}
 
 
@@ -94,6 +95,7 @@ def timeout_header(seconds: float) -> bytes:
         value = b"%dm" % milliseconds
     else:
         value = b"%dM" % min(math.ceil(seconds / 60), _MAX_TIMEOUT_DIGITS)
+    # 0x00 marks a literal without indexing. The name and the value each follow their length.
     return b"\x00\x0cgrpc-timeout%c%b" % (len(value), value)
 
 

@@ -87,7 +87,8 @@ class MemberTls:
         Raises:
             OptionError: a file is invalid, or the certificate has a common name.
         """
-        if not (self._by_default if endpoint.tls is None else endpoint.tls):
+        uses_tls = self._by_default if endpoint.tls is None else endpoint.tls
+        if not uses_tls:
             return None
         context = self._load()
         context.set_alpn_protocols([protocol])

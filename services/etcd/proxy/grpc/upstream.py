@@ -32,7 +32,7 @@ _ELECTION_WAIT = 3.0
 
 def credentials(metadata: Metadata) -> Metadata:
     """Return the part of a call's metadata that identifies the caller."""
-    return tuple(item for item in metadata if item[0] in ("token", "authorization"))
+    return tuple((name, value) for name, value in metadata if name in ("token", "authorization"))
 
 
 class Upstream:
@@ -49,6 +49,7 @@ class Upstream:
         self._changed = asyncio.Event()
         self._needing_leader: set[StreamCall] = set()
         self._election: asyncio.TimerHandle | None = None
+        """The timer that starts when no member has a leader. It sets `_leaderless`."""
         self._leaderless = False
 
     # --- members
@@ -74,7 +75,7 @@ class Upstream:
             self._connection = connection
             if self.current is not None:
                 log.info("using endpoint", extra=fields(endpoint=self.current.endpoint.text))
-            self._changed.set()
+            self._changed.set()  # wakes the calls that are waiting now, but no later ones
             self._changed.clear()
             for callback in self.on_switch:
                 callback()
@@ -186,7 +187,7 @@ class Upstream:
         outcomes = asyncio.Queue[bytes | GrpcError | None]()
 
         def receive(message: bytes) -> None:
-            stream.paused = True
+            stream.paused = True  # until the client has taken all queued messages
             outcomes.put_nowait(message)
 
         stream = connection.open(path, call.metadata, receive, outcomes.put_nowait, call.deadline)

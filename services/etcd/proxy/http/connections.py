@@ -111,8 +111,8 @@ class Connections:
 
     def close(self, url: str = "") -> None:
         """Close the idle connections to `url`, or to all URLs."""
-        for each in [url] if url else list(self._idle):
-            for connection in self._idle.pop(each, ()):
+        for idle_url in [url] if url else list(self._idle):
+            for connection in self._idle.pop(idle_url, ()):
                 connection.close()
 
     async def _dial(self, url: str) -> Connection:

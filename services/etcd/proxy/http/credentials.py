@@ -26,20 +26,23 @@ class Credentials:
     def __init__(self, config: Config) -> None:
         client = config.client_tls
         peer = config.peer_tls
-        v = config.extra
-        if bool(v["client_cert_file"]) != bool(v["client_key_file"]):
+        flags = config.extra
+        if bool(flags["client_cert_file"]) != bool(flags["client_key_file"]):
             raise OptionError("--client-cert-file and --client-key-file must be given together")
         # Not from `client`, which may hold the certificate of --auto-tls. No member trusts that.
-        self.certificate: str = v["client_cert_file"] or v["cert_file"]
-        self.key: str = v["client_key_file"] or v["key_file"]
+        self.certificate: str = flags["client_cert_file"] or flags["cert_file"]
+        self.key: str = flags["client_key_file"] or flags["key_file"]
         self.ca = client.trusted_ca or ("" if client.is_set else peer.trusted_ca)
-        as_peer = peer.dial_certificate or peer.certificate, peer.dial_key or peer.key
+        peer_certificate = peer.dial_certificate or peer.certificate
+        peer_key = peer.dial_key or peer.key
         if not self.certificate:
-            self.certificate, self.key = as_peer
-        elif as_peer[0] and not (v["client_cert_file"] or allows_client_use(Path(v["cert_file"]))):
-            self.certificate, self.key = as_peer
+            self.certificate = peer_certificate
+            self.key = peer_key
+        elif peer_certificate and _has_only_server_certificate(config):
+            self.certificate = peer_certificate
+            self.key = peer_key
             self.ca = self.ca or peer.trusted_ca
-        self.skip_verify: bool = v["auto_tls"] and not self.ca
+        self.skip_verify: bool = flags["auto_tls"] and not self.ca
         if self.certificate or self.ca:
             self.context()  # report invalid files at startup
 
@@ -53,7 +56,9 @@ class Credentials:
 
     def identifies(self, client: Peer) -> bool:
         """Return whether a member may take the proxy's certificate as proof of who `client` is."""
-        return bool(client.common_name and self.certificate) and client.common_name == self._name
+        if not client.common_name or not self.certificate:
+            return False
+        return client.common_name == self._name
 
     @cached_property
     def _context(self) -> ssl.SSLContext:
@@ -72,3 +77,10 @@ class Credentials:
     @cached_property
     def _name(self) -> str:
         return common_name(self.certificate)
+
+
+def _has_only_server_certificate(config: Config) -> bool:
+    """Return whether there is no `--client-cert-file`, and `--cert-file` is only for servers."""
+    if config.extra["client_cert_file"]:
+        return False
+    return not allows_client_use(Path(config.extra["cert_file"]))

@@ -81,16 +81,16 @@ class Forwarder:
         if not urls:
             raise no_endpoints()
         for tried, url in enumerate(urls, 1):
-            sent = False
+            maybe_applied = False
             try:
                 connection = await self._connections.get(url)
-                sent = True
+                maybe_applied = True
                 response = await self._exchange(url, connection, request)
                 if response.status in _STRUGGLING:
                     self._endpoints.demote(url)
                 if response.status != HTTPStatus.LOOP_DETECTED:
                     return response
-                sent = False
+                maybe_applied = False
                 reason = LOOP
             except OSError as error:
                 reason = describe(error)
@@ -100,7 +100,7 @@ class Forwarder:
             self._endpoints.failed(url, reason)
             self._connections.close(url)
             self._on_failure(request)
-            if sent and not request.repeatable:
+            if maybe_applied and not request.repeatable:
                 raise no_response(tried)
         raise no_response(len(urls))
 
@@ -125,7 +125,8 @@ class Forwarder:
         if request.method == "HEAD":
             connection.close()  # the parser would wait for a body
             length = head.headers.get("content-length", "")
-            return bytes(int(length) if length.isdecimal() else 0)  # only its length is sent
+            # A placeholder of zeros, because the response to HEAD has only the body's length.
+            return bytes(int(length) if length.isdecimal() else 0)
         if "content-length" not in head.headers and not connection.reusable:
             return self._stream(url, connection)
         body = await connection.read_all()

@@ -97,7 +97,11 @@ class HttpProxy:
             return message_response(error.status, f"httpproxy: {error.message}")
         metrics.handled(method, response.status, time.monotonic() - began)
         # The proxy adds its own CORS headers, and browsers reject duplicates.
-        headers = tuple(h for h in response.headers if not h[0].startswith("access-control-"))
+        headers = tuple(
+            (name, value)
+            for name, value in response.headers
+            if not name.startswith("access-control-")
+        )
         return HttpResponse(response.status, headers, response.body, response.tunnel)
 
     def _headers(self, request: HttpRequest) -> dict[str, str]:
@@ -121,7 +125,9 @@ def is_repeatable(method: str, target: str, body: bytes) -> bool:
     would report a failure although it succeeded.
     """
     if method == "PUT" and target.startswith("/v2/keys/"):
-        return b"prev" not in unquote_to_bytes(target.partition("?")[2].encode() + body)
+        query = target.partition("?")[2]
+        parameters = unquote_to_bytes(query.encode() + body)
+        return b"prev" not in parameters  # the conditions are prevExist, prevIndex and prevValue
     return method == "HEAD" or is_http_read(method, target)
 
 

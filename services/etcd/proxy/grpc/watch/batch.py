@@ -12,6 +12,7 @@ FRAGMENT_BYTES = 2 << 20
 """The size from which a response is fragmented on request. It is a member's default."""
 
 _FRAGMENT = b"\x38\x01"
+"""The encoding of `fragment = true`, which is field 7 of WatchResponse."""
 _EVENTS_FIELD = 11
 
 
@@ -46,7 +47,10 @@ class Batch:
         return Batch(self.header, [e for e in self._events if e.kv.mod_revision >= revision])
 
     def bodies(self, form: Form) -> list[bytes]:
-        """Return the responses without a watch ID: none if all is filtered, several fragments."""
+        """Return the serialised responses, without a watch ID.
+
+        There is usually one, none if all events are filtered out, and several if it is fragmented.
+        """
         if form not in self._bodies:
             self._bodies[form] = list(self._encode(form))
         return self._bodies[form]
@@ -56,7 +60,8 @@ class Batch:
         parts: list[bytes] = []
         size = 0
         for event in self._events:
-            if form.no_delete if event.type == kv_pb2.Event.DELETE else form.no_put:
+            is_filtered = form.no_delete if event.type == kv_pb2.Event.DELETE else form.no_put
+            if is_filtered:
                 continue
             if not form.prev_kv and event.HasField("prev_kv"):
                 event = kv_pb2.Event(type=event.type, kv=event.kv)

@@ -43,6 +43,7 @@ class Watcher:
     form: Form
     progress_notify: bool
     id_field: bytes = b""
+    """The watch ID, encoded as a field of WatchResponse."""
 
     def __post_init__(self) -> None:
         self.id_field = varint_field(2, self.watch_id)
@@ -60,6 +61,7 @@ class Client:
         """The latest header from the cluster, for responses that the proxy makes itself."""
         self._on_drained = on_drained
         self._queue: deque[tuple[int, Iterator[bytes]]] = deque()
+        """The entries, each with its approximate bytes. `_queued` is their total."""
         self._queued = 0
         self._draining: asyncio.Task[None] | None = None
 
@@ -83,7 +85,8 @@ class Client:
         by_start: dict[int, list[Watcher]] = {}
         for watcher in watchers:
             if watcher.next_revision <= batch.last:
-                by_start.setdefault(max(watcher.next_revision, batch.first), []).append(watcher)
+                start = max(watcher.next_revision, batch.first)
+                by_start.setdefault(start, []).append(watcher)
                 watcher.next_revision = batch.last + 1
         for start, group in by_start.items():
             part = batch if start == batch.first else batch.since(start)
@@ -98,7 +101,10 @@ class Client:
     def _enqueue(self, size: int, responses: Iterator[bytes]) -> None:
         self._queue.append((size + _ENTRY_BYTES, responses))
         self._queued += size + _ENTRY_BYTES
-        if self._draining is None and self.call.active and not self._write():
+        if self._draining is not None or not self.call.active:
+            return
+        all_written = self._write()
+        if not all_written:
             self._draining = asyncio.create_task(self._drain())
 
     def _write(self) -> bool:

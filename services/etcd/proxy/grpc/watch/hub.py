@@ -53,13 +53,15 @@ class Hub:
         start = watcher.next_revision
         feeds = self._feeds.setdefault(watcher.keys, [])
         lagging = revision is None or start <= revision
+        # A feed must not be ahead of the watcher. A current watcher also avoids a lagging feed.
         usable = [f for f in feeds if f.next_revision <= start and (lagging or not f.lagging)]
         if usable:
             self._link(watcher, max(usable, key=_POSITION))
             return
         # A feed never starts in the future, where no other watcher could join it.
         start = start if revision is None else min(start, revision + 1)
-        feeds.append(feed := Feed(watcher.keys, start, lagging))
+        feed = Feed(watcher.keys, start, lagging)
+        feeds.append(feed)
         self._link(watcher, feed)
         self._connect(feed)
         self._look_again(feed.keys)
@@ -141,6 +143,7 @@ class Hub:
             self._timer = asyncio.get_running_loop().call_later(_TICK, self._tick)
 
     def _tick(self) -> None:
+        """Reconnect and merge the feeds of unsettled ranges, and repeat progress requests."""
         self._timer = None
         unsettled, self._unsettled = self._unsettled, set()
         for keys in unsettled & self._feeds.keys():
@@ -149,11 +152,13 @@ class Hub:
                 if feed.stream is None:
                     self._connect(feed)
                 elif feed.watch_id is not None:
-                    feed.lagging = feed.lagging and not feed.quiet
+                    if feed.quiet:  # it has no more history to deliver, or so it seems
+                        feed.lagging = False
                     feed.quiet = True
-            if current := [f for f in feeds if f.watch_id is not None and not f.lagging]:
-                self._merge(current)
-            if len(feeds) > 1 or not current:
+            caught_up = [f for f in feeds if f.watch_id is not None and not f.lagging]
+            if caught_up:
+                self._merge(caught_up)
+            if len(feeds) > 1 or not caught_up:
                 self._look_again(keys)
         self._progress.repeat()
         if self._progress:
@@ -174,10 +179,11 @@ class Hub:
             self._on_notification(feed, response.header)
 
     def _on_events(self, feed: Feed, response: rpc_pb2.WatchResponse, size: int) -> None:
-        for event in response.events if self._namespace else ():
-            event.kv.key = event.kv.key.removeprefix(self._namespace)
-            if event.HasField("prev_kv"):
-                event.prev_kv.key = event.kv.key
+        if self._namespace:
+            for event in response.events:
+                event.kv.key = event.kv.key.removeprefix(self._namespace)
+                if event.HasField("prev_kv"):
+                    event.prev_kv.key = event.kv.key
         batch = Batch(response.header, response.events)
         feed.next_revision = batch.last + 1
         feed.lagging = batch.last < response.header.revision
@@ -188,8 +194,9 @@ class Hub:
             else:
                 client.send_events(batch, size, watchers)
         feeds = self._feeds.get(feed.keys, [])
-        if len(level := [f for f in feeds if f.next_revision == feed.next_revision]) > 1:
-            self._merge(level)
+        at_same_revision = [f for f in feeds if f.next_revision == feed.next_revision]
+        if len(at_same_revision) > 1:
+            self._merge(at_same_revision)
         if feed.lagging:
             self._look_again(feed.keys)
 

@@ -44,12 +44,12 @@ class ProgressRequests:
 
     def on_answer(self, stream: FeedStream, header: rpc_pb2.ResponseHeader) -> None:
         """Record a member's response, and respond to the clients that have all their responses."""
-        for client, responses in list(self._responses.items()):
+        for client, revisions in list(self._responses.items()):
             feeds = self._feeds(client)
-            responses.update((feed, header.revision) for feed in feeds if feed.stream is stream)
-            if feeds and all(feed in responses for feed in feeds):
+            revisions.update((feed, header.revision) for feed in feeds if feed.stream is stream)
+            if feeds and all(feed in revisions for feed in feeds):
                 self.discard(client)
-                self._respond(client, header, min(responses[feed] for feed in feeds), responses)
+                self._respond(client, header, min(revisions[feed] for feed in feeds), revisions)
 
     def _feeds(self, client: Client) -> set[Feed]:
         """Return the client's feeds, or none unless all of its watchers are up to date.
@@ -71,15 +71,17 @@ class ProgressRequests:
         self,
         client: Client,
         header: rpc_pb2.ResponseHeader,
-        lowest: int,
-        responses: dict[Feed, int],
+        lowest_revision: int,
+        revisions: dict[Feed, int],
     ) -> None:
-        # A client resumes after the revision that it is told, so none may move a watcher back.
+        """Send one progress response for the whole stream or, failing that, one per watcher."""
+        # A client resumes after the revision that it is told, so that revision must not be below
+        # one that a watcher has already seen.
         watchers = client.watchers.values()
-        if all(watcher.next_revision <= lowest + 1 for watcher in watchers):
-            client.send(header_field(header, lowest) + varint_field(2, NO_ID))
+        if all(watcher.next_revision <= lowest_revision + 1 for watcher in watchers):
+            client.send(header_field(header, lowest_revision) + varint_field(2, NO_ID))
             return
         for watcher in watchers:
-            revision = responses[self._feed_of[watcher]]
+            revision = revisions[self._feed_of[watcher]]
             if watcher.next_revision <= revision + 1:
                 client.send(header_field(header, revision) + watcher.id_field)

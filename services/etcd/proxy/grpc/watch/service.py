@@ -93,7 +93,8 @@ class _Requests:
                 self._client.call.fail(result.status, result.message)
             return
         self._client.header = result
-        if keys[1] not in (b"", TO_THE_END) and keys[0] >= keys[1]:
+        key, range_end = keys
+        if range_end not in (b"", TO_THE_END) and key >= range_end:
             self._reject(ErrorCode.EMPTY_WATCHER_RANGE.text)
         elif request.watch_id and request.watch_id in self._client.watchers:
             self._reject(ErrorCode.DUPLICATE_WATCH_ID.text)
