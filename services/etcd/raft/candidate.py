@@ -22,6 +22,6 @@ def step(r: Raft, m: Message) -> None:
         r.become_follower(m.term, m.sender)
         _FROM_LEADER[m.type](r, m)
         return
-    pre = r.role is Role.PRE_CANDIDATE
-    if m.type is (MessageType.PRE_VOTE_RESP if pre else MessageType.VOTE_RESP):
+    expected = MessageType.PRE_VOTE_RESP if r.role is Role.PRE_CANDIDATE else MessageType.VOTE_RESP
+    if m.type is expected:
         election.handle_vote_response(r, m)

@@ -91,22 +91,18 @@ class Config:
     logger: Logger = field(default_factory=NullLogger)
 
     def __post_init__(self) -> None:
-        inflight = self.max_inflight_bytes
-        rules = {
-            "node ID must be set and must not be a local thread ID": self.id != NONE
-            and not is_local_target(self.id),
-            "heartbeat tick must be greater than 0": self.heartbeat_tick > 0,
-            "election tick must be greater than heartbeat tick": self.election_tick
-            > self.heartbeat_tick,
-            "max inflight messages must be greater than 0": self.max_inflight_messages > 0,
-            "max inflight bytes must be at least max message size": not inflight
-            or inflight >= self.max_message_size,
-            "lease-based reads require check quorum": self.read_mode is ReadMode.SAFE
-            or self.check_quorum,
-        }
-        for rule, holds in rules.items():
-            if not holds:
-                raise ConfigError(rule)
+        if self.id == NONE or is_local_target(self.id):
+            raise ConfigError("node ID must be set and must not be a local thread ID")
+        if self.heartbeat_tick <= 0:
+            raise ConfigError("heartbeat tick must be greater than 0")
+        if self.election_tick <= self.heartbeat_tick:
+            raise ConfigError("election tick must be greater than heartbeat tick")
+        if self.max_inflight_messages <= 0:
+            raise ConfigError("max inflight messages must be greater than 0")
+        if self.max_inflight_bytes and self.max_inflight_bytes < self.max_message_size:
+            raise ConfigError("max inflight bytes must be at least max message size")
+        if self.read_mode is not ReadMode.SAFE and not self.check_quorum:
+            raise ConfigError("lease-based reads require check quorum")
 
     @property
     def committed_limit(self) -> int:

@@ -51,7 +51,9 @@ def tick(r: Raft) -> None:
 
 def step(r: Raft, message: Message) -> None:
     """Handle a message. Raises ProposalDroppedError if it is a proposal that is dropped."""
-    if message.term != r.term and message.term and not _accept_term(r, message):
+    # Local messages and forwarded requests may have no term, which is 0.
+    from_other_term = message.term != r.term and message.term != 0
+    if from_other_term and not _accept_term(r, message):
         return
     handler = _COMMON_HANDLERS.get(message.type)
     if handler is not None:

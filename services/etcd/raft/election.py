@@ -88,9 +88,11 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     for this term, and the candidate's log is at least as up-to-date as its own. Learners vote too,
     because the candidate may have a newer configuration in which the learner is a voter.
     """
-    pre = m.type is MessageType.PRE_VOTE
+    is_pre_vote = m.type is MessageType.PRE_VOTE
     can_vote = (
-        r.vote == m.sender or (r.vote == NONE and r.lead == NONE) or (pre and m.term > r.term)
+        r.vote == m.sender
+        or (r.vote == NONE and r.lead == NONE)
+        or (is_pre_vote and m.term > r.term)
     )
     granted = can_vote and (m.log_term, m.index) >= r.log.last_id()
     verb = "cast" if granted else "rejected"
@@ -100,7 +102,7 @@ def handle_vote_request(r: Raft, m: Message) -> None:
         return
     # A pre-vote response carries the term of the request, which is ahead of the local term.
     r.send(_RESPONSE_TYPE[m.type], m.sender, term=m.term)
-    if not pre:
+    if not is_pre_vote:
         r.election_elapsed = 0
         r.vote = m.sender
 
@@ -136,6 +138,7 @@ def accept_term(r: Raft, m: Message) -> bool:
 
 
 def _in_lease(r: Raft) -> bool:
+    """Return whether, with CheckQuorum, the leader was heard within the election timeout."""
     config = r.config
     return config.check_quorum and r.lead != NONE and r.election_elapsed < config.election_tick
 

@@ -86,6 +86,7 @@ def _append(r: Raft, entries: list[Entry]) -> None:
 
 
 def _validated_entries(r: Raft, m: Message, first: int) -> list[Entry]:
+    """Number the proposed entries from index `first`, and validate the configuration changes."""
     numbered = [Entry(r.term, at, e.type, e.data) for at, e in enumerate(m.entries, first)]
     return [membership.validate_change(r, entry) if entry.type else entry for entry in numbered]
 
@@ -125,8 +126,8 @@ def _accepted(r: Raft, m: Message, progress: Progress) -> None:
     elif progress.state is ProgressState.REPLICATE:
         progress.inflights.free_to(m.index)
     elif progress.match + 1 >= r.log.first_index():
-        # The follower has caught up far enough, with or without the pending snapshot, to continue
-        # from the log.
+        # The state is SNAPSHOT. The follower has caught up far enough, with or without the pending
+        # snapshot, to continue from the log.
         progress.become_probe()
         progress.become_replicate()
     from_peer = m.sender != r.id
@@ -136,6 +137,7 @@ def _accepted(r: Raft, m: Message, progress: Progress) -> None:
         replication.send_append(r, m.sender, progress)
     if not from_peer:
         return
+    # Send as many further entries as flow control allows.
     while replication.send_append(r, m.sender, progress, send_if_empty=False):
         pass
     if m.sender == r.lead_transferee and progress.match == r.log.last_index():
@@ -173,10 +175,13 @@ def _unreachable(r: Raft, m: Message, progress: Progress) -> None:
 
 def _transfer(r: Raft, m: Message, progress: Progress) -> None:
     to = m.sender
-    if progress.is_learner or to in (r.id, r.lead_transferee):
+    if progress.is_learner:
+        return
+    if to == r.id:
         # A transfer to the leader itself aborts any pending transfer.
-        if to == r.id and not progress.is_learner:
-            r.lead_transferee = NONE
+        r.lead_transferee = NONE
+        return
+    if to == r.lead_transferee:
         return
     r.logger.info("%x starts to transfer leadership to %x", r.id, to)
     r.election_elapsed = 0  # the transfer must finish within one election timeout

@@ -119,14 +119,16 @@ class Log:
         except StorageError:
             return None
         if high <= offset or len(stable) < stable_high - low:
-            return stable
+            return stable  # the range ends in storage, or the size limit is already reached
         return self._extend(stable, high, max_size)
 
     def _extend(self, stable: Sequence[Entry], high: int, max_size: int) -> Sequence[Entry]:
+        """Return `stable`, followed by the unstable entries below `high` that still fit."""
         size_budget = max_size if max_size >= NO_LIMIT else max_size - entries_size(stable)
         if size_budget <= 0:
             return stable
         more = limit_size(self.unstable.slice(self.unstable.offset, high), size_budget)
+        # `limit_size` returns at least one entry, even if that one is too large.
         if len(more) == 1 and size_budget < NO_LIMIT and entries_size(more) > size_budget:
             return stable
         return [*stable, *more]
@@ -177,6 +179,7 @@ class Log:
         return last_new
 
     def _find_conflict(self, entries: Sequence[Entry]) -> int:
+        """Return how many of the leading `entries` the log already has."""
         for at, entry in enumerate(entries):
             if not self.matches(entry.index, entry.term):
                 return at

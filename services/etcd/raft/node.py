@@ -64,9 +64,11 @@ class Node:
     def __init__(self, config: Config) -> None:
         self._raft = dispatch.start(config)
         self._async = config.async_storage_writes
+        # The states that the host saw last.
         self._soft = self._raft.soft_state()
         self._hard = self._raft.hard_state()
         self._advance_steps: list[Message] = []
+        """The messages to this node itself, which `advance` delivers."""
 
     # Input
 
@@ -173,7 +175,7 @@ class Node:
             or r.term != hard.term
             or r.vote != hard.vote
             or log.unstable.has_next()
-            or log.has_committed(not self._async)
+            or log.has_committed(allow_unstable=not self._async)
             or log.unstable.next_snapshot()
         )
 
@@ -191,7 +193,7 @@ class Node:
             raise InvariantError("two accepted Ready structs without call to Advance")
         r = self._raft
         log = r.log
-        before = self._hard
+        old_hard = self._hard
         soft = None
         hard = None
         if self._soft.lead != r.lead or self._soft.role is not r.role:
@@ -200,10 +202,9 @@ class Node:
             hard = self._hard = r.hard_state()
         entries = log.unstable.next_entries()
         snapshot = log.unstable.next_snapshot()
-        committed = log.next_committed(not self._async)
-        term_or_vote_changed = hard is not None and (hard.term, hard.vote) != (
-            before.term,
-            before.vote,
+        committed = log.next_committed(allow_unstable=not self._async)
+        term_or_vote_changed = hard is not None and (
+            hard.term != old_hard.term or hard.vote != old_hard.vote
         )
         if self._async:
             messages = self._async_messages(entries, hard, snapshot, committed)
@@ -215,7 +216,7 @@ class Node:
         r.read_states = []
         log.unstable.accept()
         if committed:
-            log.accept_applying(committed, not self._async)
+            log.accept_applying(committed, allow_unstable=not self._async)
         must_sync = bool(entries) or term_or_vote_changed
         return Ready(soft, hard, reads, entries, snapshot, committed, messages, must_sync)
 
@@ -230,7 +231,10 @@ class Node:
         out = r.messages
         steps = self._advance_steps
         for message in r.messages_after_append:
-            (steps if message.to == r.id else out).append(message)
+            if message.to == r.id:
+                steps.append(message)
+            else:
+                out.append(message)
         steps.extend(self._append_response(snapshot))
         if committed:
             steps.append(self._apply_response(committed))

@@ -48,7 +48,9 @@ class ReadTracker:
         self._round = 0
         self._confirmed = 0
         self._acks: dict[int, int] = {}
+        """The latest round that each node has acknowledged."""
         self._sent: deque[tuple[int, int]] = deque(maxlen=_MAX_TRACKED_ROUNDS)
+        """Pairs of a round and the tick at which it was sent, oldest first."""
         self.pending: deque[PendingRead] = deque()
         self._postponed: list[Message] = []
         """Requests received before the first commit of the term."""
@@ -100,6 +102,7 @@ class ReadTracker:
 
     def lease_start(self) -> int | None:
         """Return the tick at which the latest confirmed round was sent, or None if no lease."""
-        if self._lease_revoked or not self._sent or self._sent[0][0] > self._confirmed:
+        if self._lease_revoked or not self._sent:
             return None
-        return self._sent[0][1]
+        oldest_round, tick = self._sent[0]
+        return None if oldest_round > self._confirmed else tick

@@ -36,6 +36,7 @@ def varint_size(value: int) -> int:
 
 def entry_size(entry: Entry) -> int:
     """Return the encoded size of an entry in bytes."""
+    # Each field has a one-byte tag. The type and the data are omitted if they are 0 or empty.
     size = 2 + varint_size(entry.term) + varint_size(entry.index)
     if entry.type:
         size += 2

@@ -27,6 +27,7 @@ from services.etcd.raft.sizes import payload_size
 from services.etcd.raft.tracker import ProgressTracker
 
 _DEFERRED = frozenset({MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP})
+"""The responses that may be sent only once the state that they report is persisted."""
 _TERMLESS = frozenset({MessageType.PROP, MessageType.READ_INDEX})
 
 
@@ -217,7 +218,10 @@ class Raft:
             reject_hint=reject_hint,
             context=context,
         )
-        (self.messages_after_append if kind in _DEFERRED else self.messages).append(message)
+        if kind in _DEFERRED:
+            self.messages_after_append.append(message)
+        else:
+            self.messages.append(message)
 
     def forward(self, message: Message) -> None:
         """Forward a request to the leader, which responds to the original sender."""

@@ -56,7 +56,7 @@ class Storage(Protocol):
 
 
 class MemoryStorage:
-    """An in-memory `Storage`. `_entries[i]` has index `_before + 1 + i`."""
+    """An in-memory `Storage`. `_entries[i]` has index `_compacted_index + 1 + i`."""
 
     def __init__(self) -> None:
         self._hard_state = HardState()
@@ -150,7 +150,7 @@ class MemoryStorage:
             raise InvariantError(
                 f"missing log entry [last: {self.last_index()}, append at: {entries[0].index}]"
             )
-        if at < 0:
+        if at < 0:  # skip the entries that are already compacted
             entries = entries[-at:]
             at = 0
             if not entries:

@@ -73,7 +73,7 @@ class Connection(asyncio.Protocol):
         headers = request_headers(*self._origin, path, metadata)
         if deadline is not None:
             headers += timeout_header(deadline - self._loop.time())
-        stream = Stream(headers, Assembler(self._max_message, False), on_message, on_end)
+        stream = Stream(headers, Assembler(self._max_message, gzip=False), on_message, on_end)
         self._queued[stream] = None
         self._start_queued()
         return stream
@@ -139,7 +139,10 @@ class Connection(asyncio.Protocol):
             stream.sid = self._next_sid
             stream.window = self._initial_window
             self._streams[stream.sid] = stream
-            self._write(frames.header_frames(stream.sid, stream.headers, False, frames.MIN_FRAME))
+            header_frames = frames.header_frames(
+                stream.sid, stream.headers, end_stream=False, max_frame=frames.MIN_FRAME
+            )
+            self._write(header_frames)
             self._send_data(stream)
             self._next_sid += 2
             if self._next_sid > frames.MAX_STREAM_ID:

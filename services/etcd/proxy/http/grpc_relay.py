@@ -79,7 +79,7 @@ class GrpcRelay:
             self._metrics.attempt_failed("POST")
             if reason == LOOP and request is None:
                 break  # some of the client's requests have been consumed
-        self._metrics.gave_up("POST", bool(urls))
+        self._metrics.gave_up("POST", had_endpoints=bool(urls))
         error = no_response(len(urls)) if urls else no_endpoints()
         raise GrpcError(Status.UNAVAILABLE, f"httpproxy: {error.message}")
 
@@ -111,7 +111,8 @@ class GrpcRelay:
         if not connected:
             self._links.pop(url, None)  # a new link reads the certificates again
             return "cannot connect for gRPC"
-        metadata = [*(item for item in call.metadata if item[0] in _FORWARDED), ("via", self._name)]
+        metadata = [(name, value) for name, value in call.metadata if name in _FORWARDED]
+        metadata.append(("via", self._name))
         if not self._credentials.identifies(call.peer):
             metadata.append(_IGNORE_COMMON_NAME)
         outgoing = _start(link.channel, call, request, tuple(metadata))
@@ -125,7 +126,8 @@ class GrpcRelay:
         except grpc.aio.AioRpcError as error:
             if error.details() == _LOOP_DETECTED:
                 return LOOP
-            status = Status(error.code().value[0])
+            status_number, _ = error.code().value
+            status = Status(status_number)
             if status is Status.UNAVAILABLE:
                 self._endpoints.demote(url)
             raise GrpcError(status, error.details() or "") from None

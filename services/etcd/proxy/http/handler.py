@@ -93,7 +93,7 @@ class HttpProxy:
         try:
             response = await self._forwarder.send(outgoing)
         except ForwardError as error:
-            metrics.gave_up(method, error.status == HTTPStatus.BAD_GATEWAY)
+            metrics.gave_up(method, had_endpoints=error.status == HTTPStatus.BAD_GATEWAY)
             return message_response(error.status, f"httpproxy: {error.message}")
         metrics.handled(method, response.status, time.monotonic() - began)
         # The proxy adds its own CORS headers, and browsers reject duplicates.

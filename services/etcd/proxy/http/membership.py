@@ -60,7 +60,7 @@ class MemberUrls:
             by_peer = {
                 url: m.get("clientURLs") or ()
                 for m in voters
-                for url in parse_urls(each.rstrip("/") for each in m["peerURLs"])
+                for url in parse_urls(peer_url.rstrip("/") for peer_url in m["peerURLs"])
             }
         except (ValueError, LookupError, TypeError, AttributeError) as error:
             raise PeerError(f"invalid member list: {error}") from error
@@ -110,31 +110,34 @@ class Membership:
         while True:
             await asyncio.sleep(min(interval, _RETRY_INTERVAL))
             due = time.monotonic() - refreshed >= interval
-            if (
-                due
-                or self._problem
-                or not 0 < len(self._endpoints.available()) == len(self._endpoints.urls)
-            ):
+            if due or self._problem or not self._all_endpoints_available():
                 await self.refresh()
                 refreshed = time.monotonic()
+
+    def _all_endpoints_available(self) -> bool:
+        """Return whether there are endpoints, and none of them has failed recently."""
+        available = len(self._endpoints.available())
+        return available > 0 and available == len(self._endpoints.urls)
 
     async def refresh(self) -> None:
         """Ask the cluster for its members. If no peer responds, the endpoints stay as they are."""
         try:
-            found = self._choose(await self._ask_all())
+            members = self._choose(await self._ask_all())
         except PeerError as error:
             if error.message != self._problem:
                 fields = {"error": error.message}
                 log.warning("failed to get cluster from remote peers", extra={"fields": fields})
             self._problem = error.message
             return
-        stray = {url for peer in self._strays for url in found.clients_by_peer.get(peer, ())}
-        clients = [url for url in found.clients if url not in stray]
+        stray_clients = {
+            url for peer in self._strays for url in members.clients_by_peer.get(peer, ())
+        }
+        clients = [url for url in members.clients if url not in stray_clients]
         if set(clients) != set(self._endpoints.urls):
             log.info("endpoints found", extra={"fields": {"endpoints": clients}})
         # The random order spreads the proxies of a cluster over its members.
         self._endpoints.update(random.sample(clients, len(clients)))
-        self._peer_urls = found.peers
+        self._peer_urls = members.peers
         self._problem = ""
         await self.store()
 
@@ -166,24 +169,27 @@ class Membership:
 
         While the cluster ID is unknown, that is the list with most of the known peer URLs.
         """
-        lists = {url: found for url, found in outcomes.items() if isinstance(found, MemberUrls)}
+        lists = {
+            url: members for url, members in outcomes.items() if isinstance(members, MemberUrls)
+        }
         best = max(
-            (found for found in lists.values() if self._cluster in ("", found.cluster)),
-            key=lambda found: len({*found.peers} & {*self._peer_urls}),
+            (members for members in lists.values() if self._cluster in ("", members.cluster)),
+            key=lambda members: len(set(members.peers) & set(self._peer_urls)),
             default=None,
         )
-        self._cluster = best.cluster if best else self._cluster
+        if best is not None:
+            self._cluster = best.cluster
         problems = dict(outcomes)
-        for url, found in lists.items():
-            if found.cluster == self._cluster:
+        for url, members in lists.items():
+            if members.cluster == self._cluster:
                 self._strays.discard(url)
                 continue
-            problems[url] = f"it is in cluster {found.cluster}, not in {self._cluster}"
+            problems[url] = f"it is in cluster {members.cluster}, not in {self._cluster}"
             if url not in self._strays:
                 fields = {"hint": _MOVE_HINT.format(directory=self._file.parent)}
                 log.warning("ignoring %s: %s", url, problems[url], extra={"fields": fields})
             self._strays.add(url)
-            self._endpoints.update([u for u in self._endpoints.urls if u not in found.clients])
+            self._endpoints.update([u for u in self._endpoints.urls if u not in members.clients])
         if best is None:
             raise PeerError("; ".join(f"{url}: {problems[url]}" for url in sorted(problems)))
         return best
@@ -201,11 +207,12 @@ class Membership:
             await tasks.cancel(*asking.values())
 
     def _is_usable(self, outcome: MemberUrls | str) -> bool:
+        """Return whether it is a list of this cluster: by its ID, or else by the known peers."""
         if isinstance(outcome, str):
             return False
         if self._cluster:
             return outcome.cluster == self._cluster
-        return {*outcome.peers} >= {*self._peer_urls}
+        return set(outcome.peers) >= set(self._peer_urls)
 
     async def _ask(self, url: str) -> MemberUrls | str:
         """Return the members, or the reason why the peer did not list them."""
@@ -214,8 +221,10 @@ class Membership:
                 try:
                     return await self._ask_over_http(url)
                 except ConnectionResetError:  # Early releases speak only the peer protocol.
-                    found = await call_url(url, {"ask": "members"}, self._tls)
-                    return MemberUrls.parse(found.get("members", ()), found.get("cluster", ""))
+                    response = await call_url(url, {"ask": "members"}, self._tls)
+                    return MemberUrls.parse(
+                        response.get("members", ()), response.get("cluster", "")
+                    )
         except (PeerError, OSError, ValueError) as error:
             return describe(error)
 

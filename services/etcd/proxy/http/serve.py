@@ -44,17 +44,20 @@ class Proxy:
     """The components of a proxy. The constructor raises OptionError."""
 
     def __init__(self, config: Config, ports: ClientPorts) -> None:
-        v = config.extra
+        flags = config.extra
         self._config = config
         self._ports = ports
         self._name = f"etcd-proxy-{secrets.token_hex(8)}"
-        self._read_only: bool = v["proxy"] == "readonly"
+        self._read_only: bool = flags["proxy"] == "readonly"
+        # The flags are in milliseconds, and 0 disables a timeout.
         self._timeouts = Timeouts(
-            *(v[f"proxy_{step}_timeout"] / 1000 or None for step in ("dial", "write", "read"))
+            dial=flags["proxy_dial_timeout"] / 1000 or None,
+            write=flags["proxy_write_timeout"] / 1000 or None,
+            read=flags["proxy_read_timeout"] / 1000 or None,
         )
         self._credentials = Credentials(config)
         self._connections = Connections(self._credentials.context, self._timeouts)
-        self._endpoints = Endpoints(v["proxy_failure_wait"] / 1000)
+        self._endpoints = Endpoints(flags["proxy_failure_wait"] / 1000)
         self._metrics = Metrics()
         self._relay: GrpcRelay | None = None
 
@@ -63,12 +66,14 @@ class Proxy:
 
         Raises BootstrapError, DataDirError, OptionError, SrvError, OSError.
         """
-        v = self._config.extra
+        flags = self._config.extra
         try:
             membership = await self._find_cluster(discovered)
             await membership.refresh()
             await self._listen()
-            await membership.follow(max(v["proxy_refresh_interval"] / 1000, _MIN_REFRESH_INTERVAL))
+            await membership.follow(
+                max(flags["proxy_refresh_interval"] / 1000, _MIN_REFRESH_INTERVAL)
+            )
         finally:
             await self._ports.close(_GRACE)
             self._connections.close()
@@ -77,20 +82,20 @@ class Proxy:
 
     async def _find_cluster(self, discovered: Sequence[str]) -> Membership:
         config = self._config
-        v = self._config.extra
+        flags = self._config.extra
         file = DataDir(config.data_dir).cluster_file
         if file.exists():
             urls: Sequence[str] = read_cluster_file(file)
             log.info("using the peer URLs in %s, instead of discovery or --initial-cluster", file)
         elif config.uses_discovery:
             urls = discovered or await discovery_protocol.look_up(config)
-        elif v["discovery_srv"]:
-            urls = find_urls(v["discovery_srv"], "etcd-server", v["discovery_srv_name"])
+        elif flags["discovery_srv"]:
+            urls = find_urls(flags["discovery_srv"], "etcd-server", flags["discovery_srv_name"])
         else:
-            urls = [url for own in config.initial_cluster.values() for url in own]
+            urls = [url for member_urls in config.initial_cluster.values() for url in member_urls]
         if not urls:
             raise OptionError("the proxy has no cluster", "set --initial-cluster or --discovery")
-        context = tls.peer_contexts(config.peer_tls, v).client
+        context = tls.peer_contexts(config.peer_tls, flags).client
         context = context or client_context(ca_file=config.peer_tls.trusted_ca)
         membership = Membership(urls, file, self._endpoints, context)
         if config.uses_discovery:
@@ -98,12 +103,12 @@ class Proxy:
         return membership
 
     async def _listen(self) -> None:
-        v = self._config.extra
+        flags = self._config.extra
         limits = limits_of(self._config)
         http = HttpProxy(
             self._name,
             self._read_only,
-            AccessRules(v["cors"], v["host_whitelist"]),
+            AccessRules(flags["cors"], flags["host_whitelist"]),
             limits.body,
             self._credentials,
             self._endpoints,

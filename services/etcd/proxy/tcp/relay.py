@@ -43,6 +43,7 @@ class End(asyncio.Protocol):
             self._other.transport.write(data)
 
     def eof_received(self) -> bool:
+        """Pass the EOF on. Return True to keep this socket open for writing."""
         self._read_eof = True
         other = self._other
         if other is None:

@@ -3,6 +3,11 @@
 `ConfChange` changes one node at a time and is the type that etcd proposes. `ConfChangeV2` changes
 any number of nodes at once and specifies how to leave the joint configuration. The entry data is
 the protobuf encoding defined in raft.proto, so logs are compatible with other implementations.
+The field numbers are:
+
+    ConfChange    id 1, type 2, node 3, context 4
+    ConfChangeV2  transition 1, changes 2, context 3
+    ChangeSingle  type 1, node 2
 """
 
 from __future__ import annotations

@@ -20,7 +20,9 @@ def restore(changer: Changer, state: ConfState) -> Membership:
         *_each(ChangeType.ADD_NODE, state.voters),
         *_each(ChangeType.ADD_LEARNER_NODE, (*state.learners, *state.learners_next)),
     ]
-    for change in outgoing or incoming:
+    # A joint configuration starts as its outgoing voters. Any other one is built directly.
+    initial_changes = outgoing or incoming
+    for change in initial_changes:
         changer = with_membership(changer, changer.simple([change]))
     if outgoing:
         return changer.enter_joint(state.auto_leave, incoming)

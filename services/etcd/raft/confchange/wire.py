@@ -11,6 +11,7 @@ _FIXED64 = 1
 _LENGTH_DELIMITED = 2
 _FIXED32 = 5
 _VARINT_BYTES = 10
+_UINT64_MASK = (1 << 64) - 1
 _FIXED_SIZES = {_FIXED64: 8, _FIXED32: 4}
 
 
@@ -38,11 +39,11 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
     at = 0
     while at < len(data):
         key, at = _read_varint(data, at)
+        number = key >> 3
         kind = key & 7
-        value = 0
         if kind == _VARINT:
             value, at = _read_varint(data, at)
-            yield key >> 3, value
+            yield number, value
             continue
         if kind == _LENGTH_DELIMITED:
             size, at = _read_varint(data, at)
@@ -52,7 +53,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
             raise ConfChangeError(f"configuration change has unsupported wire type {kind}")
         if at + size > len(data):
             raise ConfChangeError("configuration change is truncated")
-        yield key >> 3, data[at : at + size]
+        yield number, data[at : at + size]
         at += size
 
 
@@ -73,7 +74,7 @@ def as_bytes(value: int | bytes) -> bytes:
 def _read_varint(data: bytes, start: int) -> tuple[int, int]:
     value = 0
     for at, byte in enumerate(data[start : start + _VARINT_BYTES]):
-        value |= (byte & 0x7F) << 7 * at
+        value |= (byte & 0x7F) << (7 * at)
         if byte < 0x80:
-            return value & (1 << 64) - 1, start + at + 1
+            return value & _UINT64_MASK, start + at + 1
     raise ConfChangeError("configuration change has an unterminated varint")
