@@ -58,9 +58,10 @@ def check_host() -> None:
 def unknown_hosts(links: Sequence[Link], old: Sequence[Link] = ()) -> list[str]:
     """Return the host names that this host cannot resolve, apart from those in the `old` links."""
     accepted = {link.to_host for link in old}
+    port_by_host = {link.to_host: link.to_port for link in links}
     return [
         host
-        for host, port in {link.to_host: link.to_port for link in links}.items()
+        for host, port in port_by_host.items()
         if not (host in accepted or is_ipv4(host) or _resolves(host, port))
     ]
 
@@ -69,14 +70,14 @@ def prepare() -> None:
     """Install the hook, unless it is up to date. Raises LinkError and OSError."""
     check_host()
     script = HOOKS / "hook.sh"
-    wanted = {script: SCRIPT}
+    text_by_path = {script: SCRIPT}
     for stage, verb in (("createRuntime", "create"), ("poststart", "started")):
         hook = {"path": "/bin/sh", "args": ["sh", str(script), verb], "timeout": _TIMEOUT_S}
         when = {"annotations": {f"^({ANNOTATION}|gear.container)$": "."}}
         document = {"version": "1.0.0", "hook": hook, "when": when, "stages": [stage]}
-        wanted[HOOKS / f"gear-links-{verb}.json"] = json.dumps(document)
+        text_by_path[HOOKS / f"gear-links-{verb}.json"] = json.dumps(document)
     HOOKS.mkdir(parents=True, exist_ok=True)
-    for path, text in wanted.items():
+    for path, text in text_by_path.items():
         if not path.exists() or path.read_bytes() != text.encode():
             files.write(path, text.encode(), mode=0o644)
 
@@ -84,8 +85,9 @@ def prepare() -> None:
 def attach(container: str, links: Sequence[Link]) -> None:
     """Replace the links of a podman container, if it is running. Open connections stay."""
     if running := _running(container):
+        identifier, pid = running
         prepare()
-        argv = ["sh", str(HOOKS / "hook.sh"), "attach", *running, compact(links)]
+        argv = ["sh", str(HOOKS / "hook.sh"), "attach", identifier, pid, compact(links)]
         try:
             proc.run(argv, timeout=_TIMEOUT_S)
         except proc.ProgramFailed as error:
@@ -103,6 +105,8 @@ def probe(container: str, links: Sequence[Link]) -> list[LinkState]:
     from concurrent.futures import ThreadPoolExecutor
 
     identifier, pid = running
+    # After a header, the hook's state file has a line for each link and the address it leads to,
+    # such as `127.0.0.2:5432:db:5432 10.0.0.7:5432`.
     try:
         lines = (STATE / identifier).read_text().splitlines()[1:]
     except FileNotFoundError:
@@ -132,7 +136,10 @@ def _resolves(host: str, port: int) -> bool:
 def _running(container: str) -> tuple[str, str] | None:
     """Return the ID and the process ID of a container that is running."""
     words = _inspect(container, "--format={{.Id}} {{.State.Pid}}").split()
-    return (words[0], words[1]) if len(words) == 2 and words[1] != "0" else None
+    if len(words) != 2:
+        return None
+    identifier, pid = words
+    return None if pid == "0" else (identifier, pid)
 
 
 def _probe(pid: str, link: Link, address: str | None) -> LinkState:

@@ -126,8 +126,8 @@ def install_request(name: str, document: object) -> InstallRequest:
     if fields.get("SocketActivation") and any(port.protocol != "tcp" for port in ports):
         raise Invalid("socket activation works only with TCP")
     # A port appears twice if it is published at two addresses. With `external` 0, gear chooses one.
-    fixed = [port.external for port in ports if port.external]
-    if fields.get("SocketActivation") and len(set(fixed)) < len(fixed):
+    external_ports = [port.external for port in ports if port.external]
+    if fields.get("SocketActivation") and len(set(external_ports)) < len(external_ports):
         raise Invalid("with socket activation, an external port can have only one address")
     variables = environment_request(fields.get("Environment", {}))
     process = settings.from_json(fields)
@@ -137,8 +137,8 @@ def install_request(name: str, document: object) -> InstallRequest:
         raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
     if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
         raise Invalid("a container with a NetworkMode has no ports, networks or links")
-    resolver = (*process.name_servers, *process.search_domains, *process.resolver_options)
-    if process.network_owner and (resolver or process.extra_hosts):
+    dns_settings = (*process.name_servers, *process.search_domains, *process.resolver_options)
+    if process.network_owner and (dns_settings or process.extra_hosts):
         message = f"{name} gets its DNS settings and extra hosts from {process.network_owner}"
         raise Invalid(message, "set them there")
     if process.network_owner and fields.get("Isolate"):
@@ -161,7 +161,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         after=tuple(check_name(str(other)) for other in fields.get("After", ())),
         data_places=_data_places(fields.get("DataPlaces", {})),
     )
-    created = fields.get("CreatePaths", ())
+    paths_to_create = fields.get("CreatePaths", ())
     if container.container_name:
         check_name(container.container_name)
     return InstallRequest(
@@ -173,7 +173,9 @@ def install_request(name: str, document: object) -> InstallRequest:
         simple=fields.get("Simple", False),
         skip_release=fields.get("SkipRelease", False),
         history=fields.get("History"),
-        create_paths=tuple(mount.source for mount in container.volumes if mount.source in created),
+        create_paths=tuple(
+            mount.source for mount in container.volumes if mount.source in paths_to_create
+        ),
         overrides=frozenset(
             override for override, key in _OVERRIDE_FIELDS.items() if fields.get(key)
         ),
@@ -187,9 +189,9 @@ def format_2_fields(container: Container) -> list[str]:
 
     Those are all `settings` that differ from their defaults, and a port's `Address` and `Protocol`.
     """
-    of_ports = {key for port in ports_to_json(container.ports) for key in port}
-    own = settings.differences(container.settings, settings.DEFAULT)
-    return [*own, *sorted(of_ports - {"Internal", "External"})]
+    port_fields = {key for port in ports_to_json(container.ports) for key in port}
+    settings_fields = settings.differences(container.settings, settings.DEFAULT)
+    return [*settings_fields, *sorted(port_fields - {"Internal", "External"})]
 
 
 def format_of(container: Container) -> int:
@@ -210,7 +212,7 @@ def environment_request(document: object) -> EnvironmentRequest:
     pairs = (known_fields(item, "a variable", Name=str, Value=str) for item in items)
     variables = environment.checked({pair.get("Name", ""): pair.get("Value", "") for pair in pairs})
     return EnvironmentRequest(
-        identifier and check_name(identifier, "environment ID"),
+        check_name(identifier, "environment ID") if identifier else "",
         variables if "Variables" in fields else None,
         source,
     )
@@ -296,7 +298,7 @@ def to_record(container: Container) -> dict[str, Any]:
 
 
 def from_record(document: Mapping[str, Any]) -> Container:
-    """The inverse of `to_record`. Fields that a later release has added are ignored."""
+    """Read what `to_record` wrote. Fields that a later release has added are ignored."""
     request = {key: value for key, value in document.items() if key in _REQUEST_FIELDS}
     container = install_request(document["Id"], request).container
     installed = document["Installed"]

@@ -61,27 +61,31 @@ def parse_file(text: str, where: str) -> tuple[dict[str, str], list[str]]:
     """
     variables: dict[str, str] = {}
     warnings = []
-    at = 0
-    number = 1
-    while at < len(text):
-        end = _line_end(text, at)
-        name, equals, value = (part.strip() for part in text[at:end].partition("="))
-        if name.startswith("#") or not (name or equals):
+    start = 0
+    line_number = 1
+    while start < len(text):
+        end = _line_end(text, start)
+        name, equals, value = (part.strip() for part in text[start:end].partition("="))
+        is_blank = not name and not equals
+        if is_blank or name.startswith("#"):
             pass
         elif not equals:
-            warnings.append(f"{where}:{number}: the line has no '=' and is ignored")
+            warnings.append(f"{where}:{line_number}: the line has no '=' and is ignored")
         else:
             name = re.sub(r"^export[ \t]+", "", name)
             try:
                 if value.startswith(("'", '"')):
-                    value, end = _quoted(text, text.index(value, text.index("=", at) + 1), name)
+                    after_equals = text.index("=", start) + 1
+                    opening_quote = text.index(value, after_equals)
+                    value, end = _quoted(text, opening_quote, name)
                 elif _COMMENT.search(value):
                     problem = f"what follows '#' is part of the value of {name}"
-                    warnings.append(f"{where}:{number}: {problem}; put the value in quotes")
+                    warnings.append(f"{where}:{line_number}: {problem}; put the value in quotes")
                 variables |= checked({name: value})
             except Invalid as error:
-                raise Invalid(f"{where}:{number}: {error.message}", error.advice) from None
-        at, number = end + 1, number + text.count("\n", at, end + 1)
+                raise Invalid(f"{where}:{line_number}: {error.message}", error.advice) from None
+        line_number += text.count("\n", start, end + 1)
+        start = end + 1
     return checked(variables), warnings
 
 

@@ -14,6 +14,7 @@ _STANDARD_HOOK_DIRECTORIES = ("/usr/share/containers/oci/hooks.d", "/etc/contain
 _FORM = "write [LOCAL_ADDRESS:]LOCAL_PORT:HOST:PORT, as in 127.0.0.2:5432:db-host:5432"
 _OCTET = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _IPV4 = rf"{_OCTET}(?:\.{_OCTET}){{3}}"
+_FIRST_MULTICAST_OCTET = 224
 _HOST_NAME = r"(?=.{1,253}\Z)\w[\w-]{0,62}(?:\.\w[\w-]{0,62})*\.?"
 _FIELDS = ("FromHost", "FromPort", "ToHost", "ToPort")
 
@@ -94,11 +95,13 @@ def _parse(text: str) -> Link:
     fields = text.split(":")
     if len(fields) not in (3, 4):
         raise LinkError(f"the link {text!r} is invalid", _FORM)
-    from_host, from_port, to_host, to_port = ["", *fields][-4:]
+    from_host = fields[0] if len(fields) == 4 else ""
+    from_port, to_host, to_port = fields[-3:]
     return _checked(text, from_host, _number(from_port), to_host, _number(to_port or "0"))
 
 
 def _number(text: str) -> int | str:
+    """Return `text` as a number if it is one. Other text is left for `_checked` to refuse."""
     return int(text) if text.isascii() and text.isdecimal() and len(text) < 10 else text
 
 
@@ -119,14 +122,18 @@ def _checked(
         return LinkError(f"the link {text!r} is invalid: {reason}", _FORM)
 
     local = "127.0.0.1" if from_host in ("", "localhost") else from_host
-    if not isinstance(local, str) or not is_ipv4(local) or not 0 < int(local.split(".")[0]) < 224:
+    if not isinstance(local, str) or not _is_unicast_ipv4(local):
         raise invalid("its local address must be one IPv4 address, such as 127.0.0.2")
     if not isinstance(to_host, str) or not _is_host(to_host):
         raise invalid("its target must be a host name or an IPv4 address")
-    lowest = 0 if to_host.startswith("_") else 1
-    if not _is_port(from_port, 1) or not _is_port(to_port, lowest):
+    is_srv_name = to_host.startswith("_")
+    if not _is_port(from_port, lowest=1) or not _is_port(to_port, lowest=0 if is_srv_name else 1):
         raise invalid("ports are numbers from 1 to 65535")
     return Link(local, from_port, to_host, to_port)
+
+
+def _is_unicast_ipv4(text: str) -> bool:
+    return is_ipv4(text) and 0 < int(text.split(".")[0]) < _FIRST_MULTICAST_OCTET
 
 
 def _is_port(value: object, lowest: int) -> TypeGuard[int]:
@@ -142,7 +149,8 @@ def _is_host(text: str) -> bool:
 def _distinct(links: Iterable[Link]) -> tuple[Link, ...]:
     by_address: dict[tuple[str, int], Link] = {}
     for link in links:
-        if (other := by_address.setdefault(link[:2], link)) != link:
+        other = by_address.setdefault((link.from_host, link.from_port), link)
+        if other != link:
             message = f"the links {other.compact} and {link.compact} have the same local address"
             raise LinkError(message, "give one of them another address, such as 127.0.0.3")
     return tuple(by_address.values())

@@ -25,6 +25,9 @@ MAX_SECRET_BYTES = 128 * 1024
 """For all secrets of a container. A request must hold two versions of them."""
 SECRETS_DIRECTORY = "/run/secrets"
 _MIN_MEMORY = 6 << 20
+_RESERVED_NETWORK_NAMES = (
+    "host", "none", "bridge", "private", "pasta", "slirp4netns", "podman", "default",
+)  # fmt: skip
 
 
 class Subnet(NamedTuple):
@@ -135,7 +138,7 @@ class Settings:
 
 
 def parse_size(value: object) -> int:
-    """Return the bytes of a size such as `512M` or `1.5g`. As in Docker, a unit is 1024 times."""
+    """Return the bytes of a size such as `512M` or `1.5g`. As in Docker, 1K is 1024 bytes."""
     try:
         return sizes.parse_size(str(value))
     except ValueError:
@@ -180,7 +183,8 @@ def _labels(values: Any) -> tuple[str, ...]:
 
 
 def _memory(value: Any) -> int:
-    if 0 < (size := parse_size(value)) < _MIN_MEMORY:
+    size = parse_size(value)
+    if 0 < size < _MIN_MEMORY:
         raise Invalid(f"{value} is too little for any container", "add a unit, as in 512M")
     return size
 
@@ -198,25 +202,16 @@ def _stop_timeout(value: Any) -> int:
 
 
 def _networks(values: Any) -> tuple[Network, ...]:
-    check = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend")
-    found = {}
+    check_name = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend")
+    by_name = {}
     for value in values:
         document = {"Name": value} if isinstance(value, str) else value
         types = {"Ipv6": bool, "Subnets": list, "Mtu": int, "Addresses": list, "Reserved": list}
         fields = known_fields(document, "a network", Name=str, Aliases=list, Internal=bool, **types)
-        name = check(fields.get("Name", ""))
-        if name in (
-            "host",
-            "none",
-            "bridge",
-            "private",
-            "pasta",
-            "slirp4netns",
-            "podman",
-            "default",
-        ):
+        name = check_name(fields.get("Name", ""))
+        if name in _RESERVED_NETWORK_NAMES:
             raise Invalid(f"the name {name} means something else to podman", "choose another")
-        aliases = tuple(dict.fromkeys(map(check, fields.get("Aliases", ()))))
+        aliases = tuple(dict.fromkeys(map(check_name, fields.get("Aliases", ()))))
         try:
             subnets = tuple(map(_subnet, fields.get("Subnets", ())))
             addresses = tuple(map(_ip_address, fields.get("Addresses", ())))
@@ -227,8 +222,8 @@ def _networks(values: Any) -> tuple[Network, ...]:
             raise Invalid(f"the MTU {mtu} is not from 68 to 65535")
         ipv6 = fields.get("Ipv6", False) or any(":" in subnet.prefix for subnet in subnets)
         internal = fields.get("Internal", False)
-        found[name] = Network(name, aliases, internal, ipv6, subnets, mtu, addresses, reserved)
-    return tuple(found.values())
+        by_name[name] = Network(name, aliases, internal, ipv6, subnets, mtu, addresses, reserved)
+    return tuple(by_name.values())
 
 
 def _ip_address(value: object) -> str:
@@ -240,16 +235,19 @@ def _ip_address(value: object) -> str:
 def _subnet(document: object) -> Subnet:
     fields = known_fields(document, "a subnet", Prefix=str, Gateway=str, Range=str)
     prefix = ipaddress.ip_network(fields.get("Prefix", ""), strict=False)
-    gateway = fields.get("Gateway", "") and _ip_address(fields["Gateway"])
-    dynamic = fields.get("Range", "") and str(ipaddress.ip_network(fields["Range"], strict=False))
-    for part in map(ipaddress.ip_network, filter(None, (gateway, dynamic))):
+    gateway = _ip_address(fields["Gateway"]) if fields.get("Gateway") else ""
+    dynamic_range = ""
+    if fields.get("Range"):
+        dynamic_range = str(ipaddress.ip_network(fields["Range"], strict=False))
+    # The gateway is checked as a network of one address.
+    for part in map(ipaddress.ip_network, filter(None, (gateway, dynamic_range))):
         if part[0] not in prefix or part[-1] not in prefix:
             raise ValueError(f"{part} is not in the subnet {prefix}")
-    return Subnet(str(prefix), gateway, dynamic)
+    return Subnet(str(prefix), gateway, dynamic_range)
 
 
 def _secrets(values: Any) -> tuple[Secret, ...]:
-    found: dict[str, Secret] = {}
+    by_path: dict[str, Secret] = {}
     for value in values:
         fields = known_fields(value, "a secret", Name=str, Data=str, Mode=int, Uid=int, Gid=int)
         path = secret_path(fields.get("Name", ""))
@@ -262,16 +260,15 @@ def _secrets(values: Any) -> tuple[Secret, ...]:
         )
         if not data:
             raise Invalid(f"{path} is empty, and podman takes no empty secret")
-        if not (
-            0 < secret.mode <= 0o777 and 0 <= secret.uid < 1 << 31 and 0 <= secret.gid < 1 << 31
-        ):
+        is_valid_owner = 0 <= secret.uid < 2**31 and 0 <= secret.gid < 2**31
+        if not (0 < secret.mode <= 0o777 and is_valid_owner):
             raise Invalid(f"the mode or the owner of {path} is invalid")
-        if path in found:
+        if path in by_path:
             raise Invalid(f"{path} is given twice")
-        found[path] = secret
-    if sum(len(secret.data) for secret in found.values()) > MAX_SECRET_BYTES:
+        by_path[path] = secret
+    if sum(len(secret.data) for secret in by_path.values()) > MAX_SECRET_BYTES:
         raise Invalid(f"they have more than {MAX_SECRET_BYTES} bytes together", "use a volume")
-    return tuple(sorted(found.values()))
+    return tuple(sorted(by_path.values()))
 
 
 def _networks_json(networks: tuple[Network, ...]) -> list[dict[str, Any]]:
@@ -311,6 +308,8 @@ def _secrets_json(secrets: tuple[Secret, ...]) -> list[dict[str, Any]]:
 
 
 class _Field(NamedTuple):
+    """A JSON field: its attribute of `Settings`, its JSON type, and its conversions."""
+
     attribute: str
     kind: type
     read: Callable[[Any], Any] = lambda value: value
@@ -397,11 +396,11 @@ def to_json(settings: Settings) -> dict[str, Any]:
 
 def format_3_fields(settings: Settings) -> list[str]:
     """Return the fields that record format 2 lacks."""
-    found = [name for name in differences(settings, DEFAULT) if name in _SINCE_FORMAT_3]
-    found += (name for network in settings.networks for name in _addressing_json(network))
+    names = [name for name in differences(settings, DEFAULT) if name in _SINCE_FORMAT_3]
+    names += (name for network in settings.networks for name in _addressing_json(network))
     if not all(label.isprintable() for label in settings.labels):
-        found.append("Labels with special characters")
-    return found
+        names.append("Labels with special characters")
+    return names
 
 
 def differences(one: Settings, other: Settings) -> list[str]:

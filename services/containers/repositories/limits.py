@@ -39,12 +39,13 @@ def check_commit(record: Repository, objects: Sequence[Path], commit: str) -> No
     """Refuse a commit whose files are too large. They can be far larger than Git's objects."""
     env = {**proc.FIXED_ENV, "GIT_ALTERNATE_OBJECT_DIRECTORIES": ":".join(map(str, objects))}
     argv = ["git", f"--git-dir={record.path}", "ls-tree", "-r", "-t", "--long", commit]
-    size = 0
+    total_bytes = 0
     with subprocess.Popen(argv, env=env, stdout=subprocess.PIPE) as git:
         for line in git.stdout or ():
-            length = line.split(maxsplit=4)[3]
-            size += max(int(length) if length.isdigit() else 0, _BLOCK_BYTES)
-            if size > record.max_bytes:
+            # A line is `MODE TYPE OBJECT SIZE PATH`. A directory has the size "-".
+            file_size = line.split(maxsplit=4)[3]
+            total_bytes += max(int(file_size) if file_size.isdigit() else 0, _BLOCK_BYTES)
+            if total_bytes > record.max_bytes:
                 git.kill()
                 raise _too_large(record, "the files of this commit are")
 

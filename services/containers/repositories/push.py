@@ -35,15 +35,15 @@ ProjectDeployer = Callable[[str, str], None]
 def run_hook(deploy_service: ProjectDeployer) -> None:
     """Build and deploy what Git is receiving into the repository of the working directory."""
     record = repository.get(Path.cwd().stem)
-    updates = {
-        ref: new
-        for _, new, ref in (line.split(maxsplit=2) for line in sys.stdin.read().splitlines())
-    }
+    updates = {}
+    for line in sys.stdin.read().splitlines():
+        _old_commit, new_commit, ref = line.split(maxsplit=2)
+        updates[ref] = new_commit
     # Until the hook succeeds, the new objects are only in a quarantine directory.
-    objects = ["objects", *filter(None, [os.environ.get("GIT_QUARANTINE_PATH")])]
-    receive(
-        record, updates, [Path(path).resolve() for path in objects], _tell_pusher, deploy_service
-    )
+    objects = [Path("objects").resolve()]
+    if quarantine := os.environ.get("GIT_QUARANTINE_PATH"):
+        objects.append(Path(quarantine).resolve())
+    receive(record, updates, objects, _tell_pusher, deploy_service)
 
 
 def _tell_pusher(line: str) -> None:
@@ -65,18 +65,20 @@ def receive(
     deploy_service: ProjectDeployer,
 ) -> None:
     """Act on a push, given as the new commit of each ref. An error refuses the whole push."""
-    if any(new.strip("0") for new in updates.values()):
+    if any(not _is_deletion(new) for new in updates.values()):
         limits.check_repository(record)
     pushed = {
         ref.removeprefix(_BRANCHES): new
         for ref, new in updates.items()
         if ref.startswith(_BRANCHES)
     }
-    branch = deployed_branch(record, [name for name, new in pushed.items() if new.strip("0")])
+    branch = deployed_branch(
+        record, [name for name, new in pushed.items() if not _is_deletion(new)]
+    )
     if not (commit := pushed.get(branch)):
         say(f"Nothing is deployed, because the push does not change {branch or 'a branch'}")
         return
-    if not commit.strip("0"):
+    if _is_deletion(commit):
         raise Conflict(f"the branch {branch} is the deployed one, and cannot be deleted")
     if not _deploys(record, objects, commit):
         say("Nothing is deployed: there is no Containerfile, and the repository has no --builder")
@@ -107,10 +109,13 @@ def receive(
     say(f"Deployed {commit[:_TAG_LENGTH]} as the container {container.name}{ports}")
 
 
+def _is_deletion(new_commit: str) -> bool:
+    """Return whether a ref is deleted, which Git reports as a new commit of all zeros."""
+    return not new_commit.strip("0")
+
+
 def _pusher(record: Repository) -> Pusher:
-    others = (
-        container for container in store.records() if container.container.name != record.target
-    )
+    others = (other for other in store.records() if other.container.name != record.target)
     versions = (
         version for other in others for version in (other.container, other.previous) if version
     )

@@ -74,7 +74,7 @@ class Repository:
         if self.branch:
             source.check_ref(self.branch)
         parse_ports([self.ports] if self.ports else [])
-        Spec(self.image, self.builder, test=self.test)
+        Spec(self.image, self.builder, test=self.test)  # Raises if one of them is invalid.
         if self.max_bytes < _MIN_SIZE:
             raise Invalid(f"the limit {self.max_size} is too small", "write one like 512M or 2G")
         for image in self.usable_images:
@@ -197,7 +197,9 @@ def remove(name: str) -> None:
     path = Repository(name).path
     if (cache := own_store.of_repository(name)).exists():
         files.remove_tree(cache)
-    files.remove_tree(path.rename(path.with_name(f".{os.urandom(6).hex()}")))
+    # If the removal is interrupted, `leftovers` finds the hidden directory.
+    hidden = path.rename(path.with_name(f".{os.urandom(6).hex()}"))
+    files.remove_tree(hidden)
     files.sync_directory(path.parent)
 
 

@@ -71,9 +71,9 @@ def delete(request: Request) -> Response:
 
 def list_repositories(request: Request) -> Response:
     """List the Git repositories."""
-    found = (repository.get(name) for name in repository.names())
+    records = (repository.get(name) for name in repository.names())
     return Response(
-        {"Repositories": [listed.to_json() | {"Commit": _running(listed)} for listed in found]}
+        {"Repositories": [record.to_json() | {"Commit": _running(record)} for record in records]}
     )
 
 
@@ -86,9 +86,12 @@ def _running(record: Repository) -> str:
         return record.commit
     template = "--format={{range .RepoTags}}{{.}} {{end}}"
     tags = podman.run("image", "inspect", template, container.image_id, check=False).text
+    # A push tags its image with the first 12 digits of the commit.
     pattern = rf"{re.escape(record.image)}:([0-9a-f]{{12}})\b"
-    commits = re.findall(pattern, container.image) or re.findall(pattern, tags)
-    return record.commit if record.commit[:12] in commits else source.resolve(record.path, commits)
+    short_commits = re.findall(pattern, container.image) or re.findall(pattern, tags)
+    if record.commit[:12] in short_commits:
+        return record.commit
+    return source.resolve(record.path, short_commits)
 
 
 def archive(request: Request) -> Response:

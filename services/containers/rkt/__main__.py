@@ -34,6 +34,7 @@ def _version(flags: Flags, settings: Settings) -> None:
     print("rkt Version: 1.30.0\nappc Version: 0.8.11\nRuntime: podman")
 
 
+# In a table of flags, "true" marks a switch, and None a flag that takes a value.
 _FORMAT: Table = {"format": None, "json": "true"}
 _LIST: Table = {"full": "true", "no-legend": "true", **_FORMAT}
 _UUID: Table = {"uuid-file": None}
@@ -113,6 +114,7 @@ def _help(name: str) -> str:
 
 
 def _take_word(words: list[str]) -> str:
+    """Remove and return the first word that is not a flag, or return "" if there is none."""
     index = first_argument(words, declared(GLOBAL))
     return words.pop(index) if index < len(words) else ""
 
@@ -124,6 +126,7 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
         name = _take_word(words)
         words = ["--help", *words]
     if name == "image":
+        # Without a subcommand, the name becomes empty, which shows the help.
         name = f"image {_take_word(words)}".removesuffix("image ")
     if name in _REFUSED:
         raise Unsupported(f"`rkt {name}`", _REFUSED[name])
@@ -133,14 +136,17 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
     if name == "enter":
         # Everything after the UUID belongs to the command that runs in the app.
         end = first_argument(words, known) + 1
-        rest = words[end + 1 :] if words[end : end + 1] == ["--"] else words[end:]
-        return name, Flags([*split(words[:end], known), *(("", word) for word in rest)])
+        command = words[end:]
+        if command[:1] == ["--"]:
+            command = command[1:]
+        arguments = [("", word) for word in command]  # An argument has the flag "".
+        return name, Flags([*split(words[:end], known), *arguments])
     flags = Flags(list(split(words, known)))
-    extra = [] if name == "run" else flags.all("--")
+    unexpected = [] if name == "run" else flags.all("--")
     if name and not COMMANDS[name].usage:
-        extra += flags.arguments
-    if extra:
-        raise StrakeError(f"unexpected argument {extra[0]!r}", command=f"rkt help {name}")
+        unexpected += flags.arguments
+    if unexpected:
+        raise StrakeError(f"unexpected argument {unexpected[0]!r}", command=f"rkt help {name}")
     return name, flags
 
 

@@ -31,11 +31,15 @@ _MAX_MANIFEST_BYTES = 1 << 20
 def _uncompressed(path: Path, where: str) -> Iterator[Any]:
     with path.open("rb") as file:
         start = file.read(8)
-    opener = next((found for magic, found in _OPENERS.items() if start.startswith(magic)), open)
+    opener = next(
+        (open_compressed for magic, open_compressed in _OPENERS.items() if start.startswith(magic)),
+        open,
+    )
     try:
         with opener(path, "rb") as stream:
             yield stream
     except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, OSError) as error:
+        # gzip and bz2 report damaged data as an OSError without an errno.
         if isinstance(error, OSError) and error.errno is not None:
             raise
         raise StrakeError(f"{where} is not a valid ACI file: {error}") from None
@@ -59,9 +63,9 @@ def read_manifest(path: Path, where: str) -> manifest.Manifest:
 
 def write_layer(path: Path, layer: Path, where: str, whitelist: list[str]) -> None:
     """Write the content of `rootfs`, or only the paths in `whitelist` if there are any."""
-    wanted = {PurePosixPath(name.lstrip("/")) for name in whitelist}
-    wanted |= {parent for name in wanted for parent in name.parents}
-    files: set[PurePosixPath] = set()
+    allowed = {PurePosixPath(name.lstrip("/")) for name in whitelist}
+    allowed |= {parent for name in allowed for parent in name.parents}
+    written_files: set[PurePosixPath] = set()
     with (
         _uncompressed(path, where) as stream,
         tarfile.open(fileobj=stream, mode="r|") as archive,
@@ -71,14 +75,15 @@ def write_layer(path: Path, layer: Path, where: str, whitelist: list[str]) -> No
             if PurePosixPath(entry.name).parts in ((), ("manifest",)):
                 continue
             name = _inside_rootfs(entry.name, where)
-            if (wanted and name not in wanted) or _is_supplied_device(entry, name, where):
+            is_left_out = bool(allowed) and name not in allowed
+            if is_left_out or _is_supplied_device(entry, name, where):
                 continue
-            _check(entry, name, files, where)
+            _check(entry, name, written_files, where)
             if not entry.isdir():
-                files.add(name)
+                written_files.add(name)
             content = archive.extractfile(entry) if entry.isreg() else None
             output.addfile(_renamed(entry, name, where), content)
-    if not files:
+    if not written_files:
         raise StrakeError(f"{where} is not a valid ACI file: it has no files in rootfs")
 
 

@@ -28,13 +28,16 @@ FLAGS: Table = {"pull-policy": None, "store-only": "true", "no-store": "true", "
 _QUAY = "quay.io/"
 """Quay served each of its Docker images as an ACI of the same name."""
 _SKIP = "--insecure-options=image"
+_TAG_LENGTH = len("sha512-") + 32
 
 
 def pull_policy(flags: Flags, default: str) -> str:
     if flags.switch("store-only") and flags.switch("no-store"):
         raise StrakeError("both --store-only and --no-store are given")
-    if flags.switch("store-only") or flags.switch("no-store"):
-        return "never" if flags.switch("store-only") else "update"
+    if flags.switch("store-only"):
+        return "never"
+    if flags.switch("no-store"):
+        return "update"
     return flags.choice("pull-policy", default, *sorted({"never", "new", "update"} - {default}))
 
 
@@ -57,25 +60,31 @@ class Fetcher:
         elif reference.startswith(("http://", "https://")):
             known = self._store.fetched_from(reference)
             stored = self._usable(known) if known and self.policy != "update" else None
-            image = stored or self._aci(self._may_fetch(reference), signature)
+            if stored:
+                image = stored
+            else:
+                self._check_may_fetch(reference)
+                image = self._aci(reference, signature)
         elif _is_path(reference):
             image = self._aci(reference, signature)
         else:
             image = self._by_name(reference)
         return self._store.save(replace(image, last_used=time.time()))
 
-    def _may_fetch(self, reference: str) -> str:
+    def _check_may_fetch(self, reference: str) -> None:
         if self.policy == "never":
             raise StrakeError(
                 f"{shown_location(reference)} is not in the store, and the pull policy is never"
             )
-        return reference
 
     def _by_name(self, reference: str) -> Image:
         known = self._store.find(reference)
         is_quay = reference.startswith(_QUAY)
-        if known and not (is_quay and known.is_docker) and (stored := self._usable(known)):
-            return stored
+        if known:
+            # For an image from Quay's registry, `_docker` applies the pull policy.
+            is_from_quay = is_quay and known.is_docker
+            if not is_from_quay and (stored := self._usable(known)):
+                return stored
         if is_quay:
             return self._docker(reference, trusts_host=self.settings.trusts_https)
         if known or reference.startswith("sha512-"):
@@ -103,9 +112,9 @@ class Fetcher:
         is_local = before is not None and name.startswith("localhost/")
         with self._pull_flags(name) as flags:
             if before is None or (self.policy == "update" and not is_local):
-                self._may_fetch(name)
-                skips = trusts_host or "image" in self.settings.insecure
-                if not skips and not admission.requires_signature(name):
+                self._check_may_fetch(name)
+                skips_signature = trusts_host or "image" in self.settings.insecure
+                if not skips_signature and not admission.requires_signature(name):
                     raise StrakeError(
                         f"the signature of {name} cannot be verified: no key is trusted for it",
                         f"add {_SKIP}, or trust its signer",
@@ -113,20 +122,20 @@ class Fetcher:
                     )
                 admission.pull(name, flags)
             admission.admit(name, pull_flags=flags)
-        found = _inspect(name)
-        if found is None:
+        after = _inspect(name)
+        if after is None:
             raise StrakeError(f"{name} was removed while it was being fetched", "try again")
-        image_id = f"sha512-{hashlib.sha512((name + found['Id']).encode()).hexdigest()[:64]}"
+        image_id = f"sha512-{hashlib.sha512((name + after['Id']).encode()).hexdigest()[:64]}"
         now = time.time()
         return self._store.find(image_id) or Image(
-            image_id,
-            f"docker://{name}",
-            found["Id"],
-            manifest.from_docker(name, found.get("Config") or {}),
-            found["Size"],
-            now,
-            now,
-            shared=before is not None and before["Id"] == found["Id"],
+            id=image_id,
+            source=f"docker://{name}",
+            podman_id=after["Id"],
+            manifest=manifest.from_docker(name, after.get("Config") or {}),
+            size=after["Size"],
+            imported=now,
+            last_used=now,
+            shared=before is not None and before["Id"] == after["Id"],
         )
 
     @contextmanager
@@ -157,7 +166,7 @@ class Fetcher:
             with archive.open("wb") as file:
                 options = self._download_options(without_login(location))
                 file.writelines(download.chunks(location, **options))
-            found = aci.read_manifest(archive, source)
+            aci_manifest = aci.read_manifest(archive, source)
             if verifies:
                 signature = signature or _signature_location(location)
                 try:
@@ -165,22 +174,35 @@ class Fetcher:
                 except StrakeError as error:
                     hint = f"give the signature with --signature, or add {_SKIP}"
                     raise StrakeError(error.message, hint) from None
-                keystore.verify(self.settings, archive, found["name"], data, source)
+                keystore.verify(self.settings, archive, aci_manifest["name"], data, source)
             image_id = aci.image_id(archive, source)
             known = self._store.find(image_id)
             if known and engine.succeeds("image", "exists", known.podman_id):
                 return replace(known, source=recorded, signed=known.signed or verifies)
-            aci.write_layer(archive, work / "layer.tar", source, found.get("pathWhitelist") or [])
+            aci.write_layer(
+                archive, work / "layer.tar", source, aci_manifest.get("pathWhitelist") or []
+            )
             size = (work / "layer.tar").stat().st_size
             now = time.time()
             podman_id = _import(work / "layer.tar", image_id, source)
-        return Image(image_id, recorded, podman_id, found, size, now, now, signed=verifies)
+        return Image(
+            image_id,
+            recorded,
+            podman_id,
+            aci_manifest,
+            size,
+            imported=now,
+            last_used=now,
+            signed=verifies,
+        )
 
     def _download_options(self, source: str) -> dict[str, Any]:
         is_https = source.startswith("https://")
-        may_send = is_https or (source.startswith("http://") and "http" in self.settings.insecure)
-        host = urlsplit(source).netloc if may_send else ""
-        header = host and credentials.authorization(self.settings, "auth", host)
+        may_send_login = is_https or (
+            source.startswith("http://") and "http" in self.settings.insecure
+        )
+        host = urlsplit(source).netloc if may_send_login else ""
+        header = credentials.authorization(self.settings, "auth", host) if host else ""
         headers = {"Authorization": header} if header else {}
         return {"verify_tls": "tls" not in self.settings.insecure, "headers": headers}
 
@@ -210,8 +232,12 @@ def _import(layer: Path, image_id: str, source: str) -> str:
     policy.write_text(json.dumps({"default": [image_policy.ACCEPT]}))
     print(f"image: using image from {source}", file=sys.stderr)
     output = engine.output(
-        *("import", "--quiet", f"--signature-policy={policy}", f"--message={image_id}"),
-        *(str(layer), f"localhost/aci:{image_id[:39]}"),
+        "import",
+        "--quiet",
+        f"--signature-policy={policy}",
+        f"--message={image_id}",
+        str(layer),
+        f"localhost/aci:{image_id[:_TAG_LENGTH]}",
         failure=f"cannot import {source}",
     )
     return output.split()[-1].removeprefix("sha256:")
@@ -219,7 +245,7 @@ def _import(layer: Path, image_id: str, source: str) -> str:
 
 def _inspect(name: str) -> dict[str, Any] | None:
     try:
-        found: dict[str, Any] = json.loads(engine.output("image", "inspect", name, failure=""))[0]
+        details: dict[str, Any] = json.loads(engine.output("image", "inspect", name, failure=""))[0]
     except StrakeError:
         return None
-    return found
+    return details

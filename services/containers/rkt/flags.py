@@ -52,8 +52,10 @@ def split(words: Sequence[str], flags: Sequence[syntax.Flag]) -> Iterator[tuple[
     """
     try:
         for flag, text, spelling in syntax.scan(words, flags, _DIALECT):
-            if flag or spelling or text:
-                yield flag.name if flag else spelling, text
+            if flag:
+                yield flag.name, text
+            elif spelling or text:
+                yield spelling, text
     except syntax.UnknownFlagError as error:
         raise StrakeError(error.message, "see `rkt help COMMAND`") from None
 
@@ -61,7 +63,9 @@ def split(words: Sequence[str], flags: Sequence[syntax.Flag]) -> Iterator[tuple[
 def first_argument(words: Sequence[str], flags: Sequence[syntax.Flag]) -> int:
     """Return the index of the first argument, or else of `--` or the end."""
     index = syntax.first_argument(words, flags, _DIALECT)
-    return [*words, "--"].index("--") if index is None else index
+    if index is not None:
+        return index
+    return words.index("--") if "--" in words else len(words)
 
 
 def declared(table: Table) -> tuple[syntax.Flag, ...]:
@@ -145,9 +149,9 @@ class Settings:
             flags.last("user-config"),
         )
         return cls(
-            Path(flags.last("dir", "/var/lib/rkt")).absolute(),
-            tuple(Path(path).absolute() for path in configs if path),
-            frozenset(insecure),
-            flags.switch("trust-keys-from-https"),
-            flags.switch("debug"),
+            data=Path(flags.last("dir", "/var/lib/rkt")).absolute(),
+            configs=tuple(Path(path).absolute() for path in configs if path),
+            insecure=frozenset(insecure),
+            trusts_https=flags.switch("trust-keys-from-https"),
+            debug=flags.switch("debug"),
         )

@@ -14,6 +14,8 @@ from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.text.sizes import rkt_size
 
+_FETCHED_ID_LENGTH = len("sha512-") + 32
+_LISTED_ID_LENGTH = len("sha512-") + 12
 _HEADERS = {
     "id": "ID",
     "name": "NAME",
@@ -25,14 +27,16 @@ _HEADERS = {
 
 def fetch_images(flags: Flags, settings: Settings) -> None:
     fetcher = fetch.Fetcher(settings, fetch.pull_policy(flags, "update"))
-    for app in options.by_image(flags)[1]:
+    _, apps = options.by_image(flags)
+    for app in apps:
         image = fetcher.get(app.image, app.flags.last("signature"))
-        print(image.id if flags.switch("full") else image.id[:39], flush=True)
+        print(image.id if flags.switch("full") else image.id[:_FETCHED_ID_LENGTH], flush=True)
 
 
 def list_images(flags: Flags, settings: Settings) -> None:
     images = Store(settings.data).all()
     if style := output_format(flags):
+        # An empty list is printed as `null`.
         print(formats.as_json([_as_json(image) for image in images] or None, style))
         return
     fields = flags.items("fields") or list(_HEADERS)
@@ -48,7 +52,7 @@ def _cells(image: Image, full: bool) -> dict[str, str]:
     when: Callable[[float], str]
     when = formats.timestamp if full else lambda at: formats.ago(at, time.time())
     return {
-        "id": image.id if full else image.id[:19],
+        "id": image.id if full else image.id[:_LISTED_ID_LENGTH],
         "name": image.name,
         "size": str(image.size) if full else rkt_size(image.size),
         "importtime": when(image.imported),
@@ -75,13 +79,14 @@ def _find(settings: Settings, reference: str) -> Image:
 def cat_manifest(flags: Flags, settings: Settings) -> None:
     if len(flags.arguments) != 1:
         raise StrakeError("give one image's ID or name")
-    style = "json" if flags.all("pretty-print") and not flags.switch("pretty-print") else ""
-    print(formats.as_json(_find(settings, flags.arguments[0]).manifest, style or "json-pretty"))
+    is_pretty = flags.switch("pretty-print") if flags.all("pretty-print") else True
+    style = "json-pretty" if is_pretty else "json"
+    print(formats.as_json(_find(settings, flags.arguments[0]).manifest, style))
 
 
 def _users(settings: Settings, image: Image) -> list[pods.Pod]:
-    found = pods.every(settings.data)
-    return [pod for pod in found if any(app["id"] == image.id for app in pod.apps.values())]
+    all_pods = pods.every(settings.data)
+    return [pod for pod in all_pods if any(app["id"] == image.id for app in pod.apps.values())]
 
 
 def _remove(settings: Settings, image: Image) -> None:

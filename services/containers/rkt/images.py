@@ -61,39 +61,42 @@ class Store:
 
     def all(self) -> list[Image]:
         """Return the images, the oldest first."""
-        found = []
+        images = []
         for path in self._directory.glob("sha512-*.json"):
             try:
                 record = json.loads(path.read_bytes())
-                found.append(Image(**{name: record[name] for name in Image.__dataclass_fields__}))
+                images.append(Image(**{name: record[name] for name in Image.__dataclass_fields__}))
             except FileNotFoundError:
                 continue
             except (ValueError, KeyError, TypeError):
                 raise StrakeError(f"{path} is damaged", "remove it, and fetch again") from None
-        return sorted(found, key=lambda image: image.imported)
+        return sorted(images, key=lambda image: image.imported)
 
     def find(self, reference: str) -> Image | None:
         """Find an image by the beginning of its ID, or the newest by `NAME[:VERSION][,L=V]`."""
         if reference.startswith(_PREFIX):
-            found = [image for image in self.all() if image.id.startswith(reference)]
-            if len(found) > 1:
+            matches = [image for image in self.all() if image.id.startswith(reference)]
+            if len(matches) > 1:
                 raise StrakeError(f"the image ID {reference} is ambiguous", "give more digits")
         else:
+            # `app:1.0,os=linux` is short for `app,version=1.0,os=linux`.
             name, *pairs = reference.replace(":", ",version=", 1).split(",")
-            wanted = {pair.partition("=")[::2] for pair in pairs}
-            found = [
+            parts = (pair.partition("=") for pair in pairs)
+            wanted_labels = {(label, value) for label, _, value in parts}
+            matches = [
                 image
                 for image in self.all()
                 if image.manifest["name"] == name
-                and wanted <= {"version": "latest", **manifest.labels(image.manifest)}.items()
+                and wanted_labels
+                <= {"version": "latest", **manifest.labels(image.manifest)}.items()
             ]
-        return found[-1] if found else None
+        return matches[-1] if matches else None
 
     def fetched_from(self, url: str) -> Image | None:
         """Return the newest image from a URL. Earlier releases recorded the query itself."""
         source = recorded_source(url)
-        found = [image for image in self.all() if image.source in (source, without_login(url))]
-        return replace(found[-1], source=source) if found else None
+        matches = [image for image in self.all() if image.source in (source, without_login(url))]
+        return replace(matches[-1], source=source) if matches else None
 
     def save(self, image: Image) -> Image:
         self._directory.mkdir(parents=True, exist_ok=True)

@@ -31,18 +31,18 @@ def podman_flags(
     """Return podman's flags. `skip` is the set of --insecure-options."""
     merged = _with_flags(isolators, flags)
     try:
-        found = _capabilities(merged.pop(_RETAIN, None), merged.pop(_REMOVE, None))
+        translated = _capabilities(merged.pop(_RETAIN, None), merged.pop(_REMOVE, None))
         if "capabilities" in skip:
-            found = ["--cap-add=all"]
+            translated = ["--cap-add=all"]
         for name, value in merged.items():
-            found += _translate(name, value)
+            translated += _translate(name, value)
     except (KeyError, TypeError, AttributeError):
         raise StrakeError("the image's manifest has an invalid isolator") from None
     if "paths" in skip:
-        found.append("--security-opt=unmask=ALL")
+        translated.append("--security-opt=unmask=ALL")
     if "seccomp" in skip:
-        found.append("--security-opt=seccomp=unconfined")
-    return found
+        translated.append("--security-opt=seccomp=unconfined")
+    return translated
 
 
 def need_cgroup(flags: list[str]) -> bool:
@@ -70,9 +70,11 @@ def _with_flags(isolators: dict[str, dict[str, Any]], flags: Flags) -> dict[str,
 def _capabilities(retain: dict[str, Any] | None, remove: dict[str, Any] | None) -> list[str]:
     if retain and remove:
         raise StrakeError("an app cannot both retain and remove capabilities")
-    named = [name.upper().removeprefix("CAP_") for name in (retain or remove or {"set": []})["set"]]
+    isolator = retain or remove
+    given = isolator["set"] if isolator else []
+    named = [name.upper().removeprefix("CAP_") for name in given]
     kept = named if retain else [name for name in _CAPABILITIES if name not in named]
-    dropped = [f"--cap-drop={name}" for name in named if remove]
+    dropped = [f"--cap-drop={name}" for name in named] if remove else []
     return ["--cap-drop=all", *dropped, *(f"--cap-add={name}" for name in kept)]
 
 

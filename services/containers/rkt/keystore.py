@@ -24,13 +24,14 @@ def _directory(prefix: str) -> str:
 def trusted_keys(settings: Settings, name: str) -> list[bytes]:
     """Return the keys that may sign the image with this name."""
     parts = name.split("/")
-    found = {}
+    key_by_path = {}
     for config in settings.configs:
         for length in range(len(parts) + 1):
-            for path in (config / _directory("/".join(parts[:length]))).glob("*"):
+            prefix = "/".join(parts[:length])
+            for path in (config / _directory(prefix)).glob("*"):
                 if path.is_file():
-                    found[path.relative_to(config)] = path.read_bytes()
-    return [key for key in found.values() if key]
+                    key_by_path[path.relative_to(config)] = path.read_bytes()
+    return [key for key in key_by_path.values() if key]
 
 
 def verify(settings: Settings, archive: Path, name: str, signature: bytes, where: str) -> None:
@@ -66,7 +67,8 @@ def trust(flags: Flags, settings: Settings) -> None:
                 command = f"gear trust --prefix REGISTRY/PATH {source}"
                 raise StrakeError(f"{source} is not a GPG key", "use gear", command=command)
             is_trusted_host = settings.trusts_https and source.startswith("https://")
-            _review(key, prefix, source, flags.switch("skip-fingerprint-review") or is_trusted_host)
+            skips_review = flags.switch("skip-fingerprint-review") or is_trusted_host
+            _review(key, prefix, source, skip=skips_review)
             path = settings.configs[-1] / _directory(prefix) / key.fingerprint.lower()
             path.parent.mkdir(parents=True, exist_ok=True)
             files.write(path, key.data, mode=0o644)

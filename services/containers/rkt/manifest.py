@@ -57,8 +57,9 @@ def parse(data: bytes, where: str, machine: str) -> Manifest:
         manifest: Manifest = json.loads(data)
         if manifest["acKind"] != "ImageManifest" or not IDENTIFIER.fullmatch(manifest["name"]):
             raise ValueError("acKind or name is wrong")
-        found = labels(manifest)
+        image_labels = labels(manifest)
         dependencies = [item["imageName"] for item in manifest.get("dependencies") or []]
+        # These two are called only for the errors that they raise.
         _strings(manifest.get("pathWhitelist"))
         app(manifest)
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
@@ -68,8 +69,8 @@ def parse(data: bytes, where: str, machine: str) -> Manifest:
         raise Unsupported(
             f"the dependency of {where} on {dependencies[0]}", "build an image that includes it"
         )
-    system = found.get("os", "linux")
-    arch = found.get("arch")
+    system = image_labels.get("os", "linux")
+    arch = image_labels.get("arch")
     if system != "linux" or arch not in (None, machine, *_ARCHITECTURES.get(machine, ())):
         raise StrakeError(f"{where} is an image for {system}/{arch}, not for linux/{machine}")
     return manifest
@@ -82,17 +83,17 @@ def labels(manifest: Manifest) -> dict[str, str]:
 def app(manifest: Manifest) -> App:
     section = manifest.get("app") or {}
     return App(
-        _strings(section.get("exec")),
-        str(section.get("user", "")),
-        str(section.get("group", "")),
-        [str(int(gid)) for gid in section.get("supplementaryGIDs") or []],
-        str(section.get("workingDirectory") or ""),
-        _pairs(section.get("environment")),
-        [
+        command=_strings(section.get("exec")),
+        user=str(section.get("user", "")),
+        group=str(section.get("group", "")),
+        supplementary_gids=[str(int(gid)) for gid in section.get("supplementaryGIDs") or []],
+        directory=str(section.get("workingDirectory") or ""),
+        environment=_pairs(section.get("environment")),
+        mount_points=[
             MountPoint(_name(item["name"]), str(item["path"]), bool(item.get("readOnly")))
             for item in section.get("mountPoints") or []
         ],
-        {
+        ports={
             item["name"]: Port(
                 int(item["port"]),
                 str(item["protocol"]),
@@ -101,8 +102,10 @@ def app(manifest: Manifest) -> App:
             )
             for item in section.get("ports") or []
         },
-        {item["name"]: _isolator_value(item["value"]) for item in section.get("isolators") or []},
-        [item["name"] for item in section.get("eventHandlers") or []],
+        isolators={
+            item["name"]: _isolator_value(item["value"]) for item in section.get("isolators") or []
+        },
+        event_handlers=[item["name"] for item in section.get("eventHandlers") or []],
     )
 
 
@@ -117,9 +120,11 @@ def _name(text: str) -> str:
 
 
 def _strings(value: Any) -> list[str]:
-    if not isinstance(value or [], list) or not all(isinstance(x, str) for x in value or []):
+    if not value:
+        return []
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
         raise ValueError(f"{value!r} is not a list of strings")
-    return list(value or [])
+    return list(value)
 
 
 def _pairs(items: Any) -> dict[str, str]:

@@ -10,7 +10,7 @@ from services.containers.rkt.manifest import App
 from services.lib.errors import StrakeError
 
 DEFAULT = "podman"
-_PORT = re.compile(r"([^:]+):(?:(.+):)?([0-9]{1,5})")
+_PORT = re.compile(r"(?P<name>[^:]+):(?:(?P<host_ip>.+):)?(?P<host_port>[0-9]{1,5})")
 
 
 def is_host(flags: Flags) -> bool:
@@ -22,7 +22,7 @@ def attachments(flags: Flags) -> list[str]:
     wanted = flags.items("net") or ["default"]
     if wanted in (["host"], ["none"]):
         return [f"--network={wanted[0]}"]
-    found = []
+    podman_flags = []
     for item in wanted:
         name, _, argument = item.partition(":")
         if name in ("host", "none"):
@@ -34,28 +34,31 @@ def attachments(flags: Flags) -> list[str]:
         if argument and not re.fullmatch(r"IP=[0-9a-fA-F.:]+", argument):
             raise Unsupported(f"the argument {argument} of --net", "only IP=ADDRESS is")
         name = DEFAULT if name in ("default", "all") else name
-        found.append(f"--network={name}:ip={argument[3:]}" if argument else f"--network={name}")
-    return found
+        address = argument.removeprefix("IP=")
+        podman_flags.append(f"--network={name}:ip={address}" if address else f"--network={name}")
+    return podman_flags
 
 
 def published_ports(flags: Flags, apps: Sequence[App], has_sockets: bool) -> list[str]:
     """Return the --publish flags. With socket activation, systemd listens in place of podman."""
-    found = []
+    podman_flags = []
     for text in flags.items("port"):
         match = _PORT.fullmatch(text)
-        if not match or not 0 < int(match[3]) < 65536:
+        if not match or not 0 < int(match["host_port"]) < 65536:
             raise StrakeError(f"invalid port {text!r}", "write --port=NAME:[HOSTIP:]HOSTPORT")
-        ports = [app.ports[match[1]] for app in apps if match[1] in app.ports]
+        port_name = match["name"]
+        ports = [app.ports[port_name] for app in apps if port_name in app.ports]
         if len(ports) != 1:
             known = ", ".join(name for app in apps for name in app.ports) or "none"
             how_many = "several apps have" if ports else "no app has"
-            raise StrakeError(f"{how_many} a port named {match[1]}", f"the ports are: {known}")
+            raise StrakeError(f"{how_many} a port named {port_name}", f"the ports are: {known}")
         port = ports[0]
-        address = f"{match[2]}:" if match[2] else ""
+        address = f"{match['host_ip']}:" if match["host_ip"] else ""
         if not (port.socket_activated and has_sockets):
-            ranges = (_range(int(match[3]), port.count), _range(port.number, port.count))
-            found.append(f"--publish={address}{':'.join(ranges)}/{port.protocol}")
-    return found
+            host_range = _range(int(match["host_port"]), port.count)
+            app_range = _range(port.number, port.count)
+            podman_flags.append(f"--publish={address}{host_range}:{app_range}/{port.protocol}")
+    return podman_flags
 
 
 def _range(first: int, count: int) -> str:
@@ -64,13 +67,14 @@ def _range(first: int, count: int) -> str:
 
 def name_resolution(flags: Flags) -> list[str]:
     """Return the flags for resolv.conf and hosts. podman starts from the host's files."""
-    found = [f"--dns={server}" for server in flags.items("dns") if server != "host"]
-    found += [f"--dns-search={x}" for x in flags.items("dns-search") or flags.items("dns-domain")]
-    found += [f"--dns-option={option}" for option in flags.items("dns-opt")]
+    podman_flags = [f"--dns={server}" for server in flags.items("dns") if server != "host"]
+    domains = flags.items("dns-search") or flags.items("dns-domain")
+    podman_flags += [f"--dns-search={domain}" for domain in domains]
+    podman_flags += [f"--dns-option={option}" for option in flags.items("dns-opt")]
     for entry in flags.items("hosts-entry"):
         address, equals, name = entry.partition("=")
         if equals:
-            found.append(f"--add-host={name}:{address}")
+            podman_flags.append(f"--add-host={name}:{address}")
         elif entry != "host":
             raise StrakeError(f"invalid hosts entry {entry!r}", "write --hosts-entry=IP=NAME")
-    return found
+    return podman_flags

@@ -93,7 +93,8 @@ def by_image(flags: Flags) -> tuple[Flags, list[AppOptions]]:
 
 def parse(flags: Flags) -> PodOptions:
     for name, hint in REFUSED_FLAGS.items():
-        if flags.switch(name) if name in _REFUSED_SWITCHES else flags.all(name):
+        is_given = flags.switch(name) if name in _REFUSED_SWITCHES else bool(flags.all(name))
+        if is_given:
             raise Unsupported(f"--{name}", hint)
     pod, apps = by_image(flags)
     fly = _is_fly(pod)
@@ -117,50 +118,56 @@ def _is_fly(flags: Flags) -> bool:
 
 
 def _settings(flag: str, items: list[str], *known: str) -> dict[str, str]:
-    found = {}
+    settings = {}
     for item in items:
         key, equals, value = item.partition("=")
         if not equals or key not in known:
             raise StrakeError(f"unknown setting {item!r} in --{flag}", f"use {', '.join(known)}")
-        found[key] = value
-    return found
+        settings[key] = value
+    return settings
 
 
 def _volume(text: str) -> Volume:
+    """Parse a value of --volume, such as `data,kind=host,source=/srv/data,readOnly=true`."""
     name, *items = text.split(",")
-    known = ("kind", "source", "readOnly", "recursive", "mode", "uid", "gid")
-    found = _settings("volume", items, *known)
-    kind = found.get("kind")
-    source = found.get("source", "")
-    is_host = kind == "host" and source.startswith("/") and not found.keys() & known[4:]
-    if not manifest.NAME.fullmatch(name) or not (is_host or (kind == "empty" and not source)):
+    only_for_empty = ("mode", "uid", "gid")
+    settings = _settings(
+        "volume", items, "kind", "source", "readOnly", "recursive", *only_for_empty
+    )
+    kind = settings.get("kind")
+    source = settings.get("source", "")
+    is_host = (
+        kind == "host" and source.startswith("/") and settings.keys().isdisjoint(only_for_empty)
+    )
+    is_empty = kind == "empty" and not source
+    if not manifest.NAME.fullmatch(name) or not (is_host or is_empty):
         raise StrakeError(
             f"invalid volume {text!r}",
             "write NAME,kind=host,source=/PATH or NAME,kind=empty, with a name in lowercase",
         )
-    mode = found.get("mode", "755")
-    uid = found.get("uid", "0")
-    gid = found.get("gid", "0")
+    mode = settings.get("mode", "755")
+    uid = settings.get("uid", "0")
+    gid = settings.get("gid", "0")
     if not re.fullmatch(r"0?[0-7]{1,4} [0-9]{1,9} [0-9]{1,9}", f"{mode} {uid} {gid}"):
         raise StrakeError(f"the mode, uid and gid of the volume {name} must be numbers")
-    read_only = boolean("readOnly", found["readOnly"]) if "readOnly" in found else None
-    recursive = boolean("recursive", found.get("recursive", "true"))
+    read_only = boolean("readOnly", settings["readOnly"]) if "readOnly" in settings else None
+    recursive = boolean("recursive", settings.get("recursive", "true"))
     return Volume(name, source, read_only, recursive, int(mode, 8), int(uid), int(gid))
 
 
 def mount(text: str) -> manifest.MountPoint:
-    found = _settings("mount", text.split(","), "volume", "target")
-    if not found.get("volume") or not found.get("target"):
+    settings = _settings("mount", text.split(","), "volume", "target")
+    if not settings.get("volume") or not settings.get("target"):
         raise StrakeError(f"invalid mount {text!r}", "write volume=NAME,target=/PATH")
-    return manifest.MountPoint(found["volume"], found["target"])
+    return manifest.MountPoint(settings["volume"], settings["target"])
 
 
 def variables(where: str, items: list[str]) -> dict[str, str]:
     """Parse `NAME=VALUE` items."""
-    found = {}
+    values = {}
     for item in items:
         name, equals, value = item.partition("=")
         if not equals or not name:
             raise StrakeError(f"{item!r} in {where} is not of the form NAME=VALUE")
-        found[name] = value
-    return found
+        values[name] = value
+    return values

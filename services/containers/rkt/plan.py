@@ -66,11 +66,18 @@ def container_name(uuid: str, app: str = "") -> str:
 def make(pod: PodOptions, images: Sequence[Image], context: Context) -> Plan:
     apps = [manifest.app(image.manifest) for image in images]
     notes: list[str] = []
-    shared = _namespaces(pod, apps, context, notes)
+    namespace_flags = _namespaces(pod, apps, context, notes)
     holder = []
     if len(apps) > 1:
         name = container_name(context.uuid)
-        holder = [f"--name={name}", *_COMMON, *shared, "--cgroups=disabled", "--cap-drop=all"]
+        holder = [
+            f"--name={name}",
+            *_COMMON,
+            *namespace_flags,
+            "--cgroups=disabled",
+            "--cap-drop=all",
+        ]
+        # The holder has an empty root directory, and runs podman's init in pause mode (-P).
         holder += [
             "--init",
             "--rootfs",
@@ -78,19 +85,12 @@ def make(pod: PodOptions, images: Sequence[Image], context: Context) -> Plan:
             "/run/podman-init",
             "-P",
         ]
-        shared = [f"--{kind}=container:{name}" for kind in ("network", "ipc", "uts")]
+        namespace_flags = [f"--{kind}=container:{name}" for kind in ("network", "ipc", "uts")]
     volumes = dict(pod.volumes)
     activated = [any(port.socket_activated for port in app.ports.values()) for app in apps]
-    takes_sockets = activated.index(True) if any(activated) else 0
+    socket_app_index = activated.index(True) if any(activated) else 0
     containers: list[Container] = []
-    all_flags = (pod.flags, *(app.flags for app in pod.apps))
-    mounted = {options.mount(it).name for given in all_flags for it in given.all("mount")}
-    points = [point for app in apps for point in app.mount_points]
-    for unused in sorted(pod.volumes.keys() - mounted - {point.name for point in points}):
-        known = "".join(f"; the image calls {it.path} {it.name}" for it in points)
-        notes.append(
-            f"the volume {unused} is not mounted: add --mount volume={unused},target=/PATH{known}"
-        )
+    notes += _unmounted_volume_notes(pod, apps)
     for index, (given, image, app) in enumerate(zip(pod.apps, images, apps, strict=True)):
         name = _app_name(given, image, [container.app for container in containers])
         if app.event_handlers:
@@ -98,33 +98,48 @@ def make(pod: PodOptions, images: Sequence[Image], context: Context) -> Plan:
                 f"the event handler {app.event_handlers[0]} of {image.name}",
                 "use ExecStartPre= or ExecStopPost= in the unit",
             )
-        flags = [f"--name={container_name(context.uuid, name)}", *_COMMON, *shared]
+        flags = [f"--name={container_name(context.uuid, name)}", *_COMMON, *namespace_flags]
         flags += _process(given.flags, app) + _labels(given.flags)
         flags += _mounts(pod, given, image, app, volumes, context)
         flags += _confinement(pod, given, app, flags, context)
         command = _command(given.flags, app, image)
         variables = _environment(pod.flags, given.flags, app, context) | {"AC_APP_NAME": name}
-        containers.append(Container(name, image, flags, command, variables, index == takes_sockets))
-    return Plan(containers, holder, [v for v in volumes.values() if not v.source], notes)
+        takes_sockets = index == socket_app_index
+        containers.append(Container(name, image, flags, command, variables, takes_sockets))
+    empty_volumes = [volume for volume in volumes.values() if not volume.source]
+    return Plan(containers, holder, empty_volumes, notes)
+
+
+def _unmounted_volume_notes(pod: PodOptions, apps: list[manifest.App]) -> list[str]:
+    all_flags = (pod.flags, *(app.flags for app in pod.apps))
+    mounted = {options.mount(text).name for flags in all_flags for text in flags.all("mount")}
+    points = [point for app in apps for point in app.mount_points]
+    unmounted = pod.volumes.keys() - mounted - {point.name for point in points}
+    known = "".join(f"; the image calls {point.path} {point.name}" for point in points)
+    return [
+        f"the volume {name} is not mounted: add --mount volume={name},target=/PATH{known}"
+        for name in sorted(unmounted)
+    ]
 
 
 def _namespaces(
     pod: PodOptions, apps: list[manifest.App], context: Context, notes: list[str]
 ) -> list[str]:
     flags = pod.flags
-    found = ["--network=host"] if pod.fly else network.attachments(flags)
+    podman_flags = ["--network=host"] if pod.fly else network.attachments(flags)
     ports = network.published_ports(flags, apps, context.has_sockets)
-    if found in (["--network=host"], ["--network=none"]) and ports:
+    if podman_flags in (["--network=host"], ["--network=none"]) and ports:
         notes.append("--port has no effect, because the pod has no network of its own")
         ports = []
     if pod.fly and not flags.last("hostname"):
-        found.append("--uts=host")
+        podman_flags.append("--uts=host")
     else:
-        found.append(f"--hostname={flags.last('hostname') or f'rkt-{context.uuid}'}")
+        hostname = flags.last("hostname") or f"rkt-{context.uuid}"
+        podman_flags.append(f"--hostname={hostname}")
     ipc = flags.choice("ipc", "auto", "private", "parent")
     on_host = ipc == "parent" or (ipc == "auto" and pod.fly)
-    found.append("--ipc=host" if on_host else "--ipc=shareable")
-    return [*found, *ports, *network.name_resolution(flags)]
+    podman_flags.append("--ipc=host" if on_host else "--ipc=shareable")
+    return [*podman_flags, *ports, *network.name_resolution(flags)]
 
 
 def _app_name(given: AppOptions, image: Image, taken: list[str]) -> str:
@@ -151,11 +166,14 @@ def _process(flags: Flags, app: manifest.App) -> list[str]:
     for name in (user, group):
         if name.startswith("/"):
             raise Unsupported(f"the owner of {name} as user or group", "give a name or a number")
-    found = [f"--user={user}:{group}" if group else f"--user={user}"]
+    podman_flags = [f"--user={user}:{group}" if group else f"--user={user}"]
     gids = flags.items("supplementary-gids") or app.supplementary_gids
-    found += [f"--group-add={gid}" for gid in gids]
-    found += [f"--workdir={flags.last('working-dir') or app.directory or '/'}", "--no-healthcheck"]
-    return [*found, "--read-only"] if flags.switch("readonly-rootfs") else found
+    podman_flags += [f"--group-add={gid}" for gid in gids]
+    podman_flags += [
+        f"--workdir={flags.last('working-dir') or app.directory or '/'}",
+        "--no-healthcheck",
+    ]
+    return [*podman_flags, "--read-only"] if flags.switch("readonly-rootfs") else podman_flags
 
 
 def _labels(flags: Flags) -> list[str]:
@@ -168,16 +186,16 @@ def _labels(flags: Flags) -> list[str]:
 
 
 def _confinement(
-    pod: PodOptions, given: AppOptions, app: manifest.App, others: list[str], context: Context
+    pod: PodOptions, given: AppOptions, app: manifest.App, other_flags: list[str], context: Context
 ) -> list[str]:
-    found = isolators.podman_flags(app.isolators, given.flags, context.insecure)
+    podman_flags = isolators.podman_flags(app.isolators, given.flags, context.insecure)
     if pod.flags.switch("interactive"):
-        found += ["--interactive", "--tty"] if context.has_terminal else ["--interactive"]
+        podman_flags += ["--interactive", "--tty"] if context.has_terminal else ["--interactive"]
     if pod.fly:
-        return [*(flag for flag in found if not flag.startswith("--cap-")), *_FLY]
-    cgroups = "no-conmon" if isolators.need_cgroup([*found, *others]) else "disabled"
+        return [*(flag for flag in podman_flags if not flag.startswith("--cap-")), *_FLY]
+    cgroups = "no-conmon" if isolators.need_cgroup([*podman_flags, *other_flags]) else "disabled"
     # In rkt an app is not process 1, which would ignore the signals that it does not handle.
-    return [*found, "--init", f"--cgroups={cgroups}"]
+    return [*podman_flags, "--init", f"--cgroups={cgroups}"]
 
 
 def _environment(pod: Flags, own: Flags, app: manifest.App, context: Context) -> dict[str, str]:
@@ -214,22 +232,22 @@ def _mounts(
                 f"add --volume={point.name},kind=host,source=/PATH",
             )
         targets[_absolute(point.path)] = point.name
-    found = []
+    podman_flags = []
     for target, name in targets.items():
         volume = volumes.setdefault(name, Volume(name))
         read_only = volume.read_only
         if read_only is None:
             read_only = target in declared and declared[target].read_only
         if volume.source in context.devices:
-            found.append(f"--device={volume.source}:{target}:{'r' if read_only else 'rw'}")
+            podman_flags.append(f"--device={volume.source}:{target}:{'r' if read_only else 'rw'}")
             continue
         source = volume.source or context.directory / "volumes" / name
         fields = ["type=bind", f"source={source}", f"target={target}"]
         fields += ["ro=true"] if read_only else []
         fields += [] if volume.recursive else ["bind-nonrecursive"]
         fields += ["bind-propagation=rshared"] if pod.fly else []
-        found.append(f"--mount={','.join(map(_csv_field, fields))}")
-    return found
+        podman_flags.append(f"--mount={','.join(map(_csv_field, fields))}")
+    return podman_flags
 
 
 def _absolute(path: str) -> str:

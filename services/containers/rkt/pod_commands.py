@@ -24,6 +24,7 @@ from services.lib.text import textfile
 FAILED = 254
 _POLL_S = 0.05
 _CLEANUP_S = 30
+_SHORT_IMAGE_ID_LENGTH = len("sha512-") + 12
 
 
 def output_format(flags: Flags) -> str:
@@ -31,27 +32,36 @@ def output_format(flags: Flags) -> str:
 
 
 def list_pods(flags: Flags, settings: Settings) -> None:
-    found = pods.every(settings.data)
+    all_pods = pods.every(settings.data)
     if style := output_format(flags):
-        print(formats.as_json([_as_json(pod) for pod in found] or None, style))
+        print(formats.as_json([_as_json(pod) for pod in all_pods] or None, style))
         return
     full = flags.switch("full")
     now = time.time()
     header = ["UUID", "APP", "IMAGE NAME", "IMAGE ID", "STATE", "CREATED", "STARTED", "NETWORKS"]
     rows = [] if flags.switch("no-legend") else [header]
-    for pod in found:
-        times = [
-            "" if at is None else formats.timestamp(at) if full else formats.ago(at, now)
-            for at in (pod.created, pod.started)
-        ]
+    for pod in all_pods:
+        times = [_time_cell(at, now, full=full) for at in (pod.created, pod.started)]
         uuid = pod.uuid if full else pod.uuid[:8]
-        rest = [pod.state(), *times, _networks(pod)]
+        pod_cells = [pod.state(), *times, _networks(pod)]
         for app, image in (pod.apps or {"-": {"name": "-", "id": "-"}}).items():
-            rows.append([uuid, app, image["name"], image["id"][:19], *rest])
+            rows.append(
+                [uuid, app, image["name"], image["id"][:_SHORT_IMAGE_ID_LENGTH], *pod_cells]
+            )
+            # Only the first row of a pod has the pod's own cells.
             uuid = ""
-            rest = [""] * len(rest)
-    for line in table_lines(rows if full else [row[:3] + row[4:] for row in rows], tabs=True):
+            pod_cells = [""] * len(pod_cells)
+    if not full:
+        id_column = header.index("IMAGE ID")
+        rows = [row[:id_column] + row[id_column + 1 :] for row in rows]
+    for line in table_lines(rows, tabs=True):
         print(line)
+
+
+def _time_cell(at: float | None, now: float, *, full: bool) -> str:
+    if at is None:
+        return ""
+    return formats.timestamp(at) if full else formats.ago(at, now)
 
 
 def _addresses(pod: Pod) -> dict[str, str]:
@@ -103,10 +113,13 @@ def _wait_until(condition: Callable[[], object], seconds: float) -> bool:
 
 
 def _wait_limit(flags: Flags, name: str) -> float:
+    """Return the seconds to wait, from a flag whose value is a boolean or a duration."""
     text = flags.last(name, "false").lower()
     if text in ("false", "f", "0"):
         return 0
-    seconds = -1 if text in ("", "true", "t", "1") else duration(name, text)
+    if text in ("", "true", "t", "1"):
+        return math.inf
+    seconds = duration(name, text)
     return math.inf if seconds < 0 else seconds
 
 
@@ -151,8 +164,10 @@ def enter(flags: Flags, settings: Settings) -> NoReturn:
         raise StrakeError(problem, f"add --app with one of: {', '.join(pod.apps)}")
     name = container_name(pod.uuid, app)
     # A pod counts as running a moment before its apps do.
-    running = ("container", "inspect", "--format={{.State.Status}}", name)
-    _wait_until(lambda: engine.output(*running, failure="cannot enter") != "initialized", 10)
+    get_status = ("container", "inspect", "--format={{.State.Status}}", name)
+    _wait_until(
+        lambda: engine.output(*get_status, failure="cannot enter") != "initialized", seconds=10
+    )
     if not command:
         print('enter: no command specified, assuming "/bin/bash"', file=sys.stderr, flush=True)
     terminal = ["--tty"] if os.isatty(0) and os.isatty(1) else []
@@ -202,8 +217,8 @@ def remove(flags: Flags, settings: Settings) -> int:
 
 
 def collect_garbage(flags: Flags, settings: Settings) -> int:
-    grace = duration("grace-period", flags.last("grace-period", "30m"))
-    duration("expire-prepared", flags.last("expire-prepared", "24h"))
+    grace_s = duration("grace-period", flags.last("grace-period", "30m"))
+    duration("expire-prepared", flags.last("expire-prepared", "24h"))  # Checked, then ignored.
     result = 0
     for pod in pods.every(settings.data):
         if pod.is_locked():
@@ -215,7 +230,11 @@ def collect_garbage(flags: Flags, settings: Settings) -> int:
                 (pod.directory / "garbage").touch()
             if flags.switch("mark-only"):
                 continue
-            if pod.started and grace > 0 and time.time() - (pod.time_of("garbage") or 0) < grace:
+            if (
+                pod.started
+                and grace_s > 0
+                and time.time() - (pod.time_of("garbage") or 0) < grace_s
+            ):
                 print(
                     f'gc: pod "{pod.uuid}" not removed: still within grace period', file=sys.stderr
                 )

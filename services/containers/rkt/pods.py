@@ -72,11 +72,11 @@ class Pod:
             return None
 
     def exit_statuses(self) -> dict[str, int]:
-        found = {}
+        statuses = {}
         for app in self.apps:
             with suppress(OSError, ValueError):
-                found[app] = int((self.directory / "status" / app).read_text())
-        return found
+                statuses[app] = int((self.directory / "status" / app).read_text())
+        return statuses
 
     def finish(self) -> None:
         """Do what the supervisor could not, because it was killed or the machine lost power."""
@@ -112,22 +112,23 @@ def load(directory: Path) -> Pod:
         record = json.loads((directory / "pod.json").read_bytes())
     except (FileNotFoundError, ValueError):
         return Pod(directory, directory.stat().st_mtime)
-    return Pod(directory, *(record[name] for name in list(Pod.__dataclass_fields__)[1:]))
+    stored = {name: record[name] for name in Pod.__dataclass_fields__ if name != "directory"}
+    return Pod(directory, **stored)
 
 
 def every(data: Path) -> list[Pod]:
-    found = []
+    pods = []
     for directory in sorted((data / "pods").glob("[0-9a-f]*")):
         with suppress(FileNotFoundError):
-            found.append(load(directory))
-    return found
+            pods.append(load(directory))
+    return pods
 
 
 def find(data: Path, uuid: str) -> Pod:
     """Return the pod with a UUID, or with the beginning of one."""
-    found = [pod for pod in every(data) if uuid and pod.uuid.startswith(uuid.lower())]
-    if len(found) > 1:
-        raise StrakeError(f'the UUID "{uuid}" matches {len(found)} pods', "give more digits")
-    if not found:
+    matches = [pod for pod in every(data) if uuid and pod.uuid.startswith(uuid.lower())]
+    if len(matches) > 1:
+        raise StrakeError(f'the UUID "{uuid}" matches {len(matches)} pods', "give more digits")
+    if not matches:
         raise StrakeError(f'no pod has the UUID "{uuid}"', "list the pods", command="rkt list")
-    return found[0]
+    return matches[0]

@@ -39,13 +39,17 @@ def run(flags: Flags, settings: Settings) -> NoReturn:
     _tidy_up(settings)
     pod, lock = pods.create(settings.data, uuid, time.time())
     try:
-        pod.apps = {c.app: {"name": c.image.name, "id": c.image.id} for c in planned.containers}
+        pod.apps = {
+            container.app: {"name": container.image.name, "id": container.image.id}
+            for container in planned.containers
+        }
         pod.save()
         if path := flags.last("uuid-file-save"):
             Path(path).parent.mkdir(parents=True, exist_ok=True)
             Path(path).write_text(uuid)
         _prepare(pod, planned, settings.debug)
         if not (given.fly or network.is_host(flags)):
+            # The last container has the pod's network: it is the holder, or the only app.
             pod.addresses = _addresses(pod.containers[-1])
         _become_supervisor(pod, lock, flags.switch("interactive"))
     except BaseException:
@@ -69,16 +73,17 @@ def _context(given: options.PodOptions, settings: Settings, uuid: str) -> plan.C
     from_file: dict[str, str] = {}
     for path in given.flags.all("set-env-file"):
         lines = (line.lstrip() for line in textfile.read(Path(path)).split("\n"))
-        from_file |= options.variables(path, [line for line in lines if line[:1] not in "#;"])
+        assignments = [line for line in lines if line and not line.startswith(("#", ";"))]
+        from_file |= options.variables(path, assignments)
     return plan.Context(
         uuid,
-        settings.data / "pods" / uuid,
-        _original_environment() if given.flags.switch("inherit-env") else {},
-        from_file,
-        settings.insecure,
-        devices,
-        bool(engine.passed_sockets()),
-        os.isatty(0),
+        directory=settings.data / "pods" / uuid,
+        inherited=_original_environment() if given.flags.switch("inherit-env") else {},
+        from_file=from_file,
+        insecure=settings.insecure,
+        devices=devices,
+        has_sockets=bool(engine.passed_sockets()),
+        has_terminal=os.isatty(0),
     )
 
 
@@ -131,17 +136,18 @@ def _variable_flags(environment: dict[str, str], file: Path) -> list[str]:
     """Keep values off the command line, which other users can see, if a file can hold them."""
     items = [f"{name}={value}" for name, value in environment.items()]
     file.write_bytes(os.fsencode("\n".join(filter(_FITS_ENV_FILE.fullmatch, items))))
-    return [f"--env-file={file}", *(f"--env={x}" for x in items if not _FITS_ENV_FILE.fullmatch(x))]
+    remaining = [f"--env={item}" for item in items if not _FITS_ENV_FILE.fullmatch(item)]
+    return [f"--env-file={file}", *remaining]
 
 
 def _addresses(container: str) -> dict[str, str]:
     template = "--format={{json .NetworkSettings.Networks}}"
-    found = json.loads(
+    networks = json.loads(
         engine.output("container", "inspect", template, container, failure="cannot inspect the pod")
     )
     return {
         "default" if name == network.DEFAULT else name: details["IPAddress"]
-        for name, details in (found or {}).items()
+        for name, details in (networks or {}).items()
         if details.get("IPAddress")
     }
 

@@ -13,12 +13,14 @@ def wait(process: subprocess.Popen[bytes], output: int = 1) -> int:
 
     In that case, the program still runs.
     """
-    exited = os.pidfd_open(process.pid)
+    pidfd = os.pidfd_open(process.pid)
     try:
         poll = select.poll()
-        poll.register(exited, select.POLLIN)
+        poll.register(pidfd, select.POLLIN)
         poll.register(output, select.POLLHUP)
-        status = process.wait() if exited in dict(poll.poll()) else -signal.SIGHUP
+        ready = [descriptor for descriptor, _ in poll.poll()]
+        status = process.wait() if pidfd in ready else -signal.SIGHUP
     finally:
-        os.close(exited)
+        os.close(pidfd)
+    # Python reports death by signal N as -N, and a shell as 128 + N.
     return status if status >= 0 else 128 - status

@@ -26,9 +26,9 @@ def add_keys(request: Request) -> Response:
     fields = known_fields(
         request.json(), "the request", Keys=list, Permissions=list, Containers=list
     )
-    new = _keys(fields)
+    new_keys = _keys(fields)
     permissions = _permissions(fields)
-    if not new:
+    if not new_keys:
         raise Invalid("the request has no keys")
     with store.locked(request.progress):
         wanted = {}
@@ -36,7 +36,8 @@ def add_keys(request: Request) -> Response:
             _require(target)
             access.check_account(target)
             by_data = {grant.key.data: grant for grant in access.grants(target)}
-            wanted[target] = list((by_data | {key.data: Grant(key, write) for key in new}).values())
+            by_data |= {key.data: Grant(key, write) for key in new_keys}
+            wanted[target] = list(by_data.values())
         _save_all(wanted)
     return _report(wanted)
 
@@ -45,7 +46,8 @@ def remove_keys(request: Request) -> Response:
     """Revoke the access of SSH keys to containers and repositories."""
     types = {"Keys": list, "Permissions": list, "Containers": list}
     fields = known_fields(request.json(), "the request", **types, Fingerprints=list, All=bool)
-    unwanted = [*map(str, fields.get("Fingerprints", ())), *(k.fingerprint for k in _keys(fields))]
+    unwanted = [str(fingerprint) for fingerprint in fields.get("Fingerprints", ())]
+    unwanted += [key.fingerprint for key in _keys(fields)]
     if bool(unwanted) == fields.get("All", False):
         raise Invalid("name the keys to remove, or ask for all of them")
     with store.locked(request.progress):
@@ -100,6 +102,7 @@ def findings() -> Iterator[Finding]:
 
 
 def _save_all(wanted: Mapping[Target, Sequence[Grant]]) -> None:
+    """Save the grants of every target. If one fails, restore those that were already saved."""
     done = []
     with uninterrupted():
         try:
@@ -118,42 +121,47 @@ def _exists(target: Target) -> bool:
 
 
 def _require(target: Target) -> None:
-    (store.get if target.kind == CONTAINER else repository.get)(target.name)
+    """Raise NotFound if the target does not exist."""
+    if target.kind == CONTAINER:
+        store.get(target.name)
+    else:
+        repository.get(target.name)
 
 
 def _keys(fields: Mapping[str, Any]) -> list[keys.Key]:
-    found = []
+    parsed = []
     for number, entry in enumerate(fields.get("Keys", ()), 1):
         key = known_fields(entry, f"key {number}", Type=str, Value=str)
         if key.get("Type") != "authorized_keys":
             raise Invalid(f"the Type of key {number} must be authorized_keys")
-        found += keys.parse(key.get("Value", ""), f"key {number}")
-    return found
+        parsed += keys.parse(key.get("Value", ""), f"key {number}")
+    return parsed
 
 
 def _permissions(fields: Mapping[str, Any]) -> dict[Target, bool]:
     """Return each target, and whether write access is asked for."""
-    found = {}
+    write_by_target = {}
     for entry in fields.get("Containers", ()):
-        found[Target(CONTAINER, known_fields(entry, "a container", Id=str).get("Id", ""))] = False
+        name = known_fields(entry, "a container", Id=str).get("Id", "")
+        write_by_target[Target(CONTAINER, name)] = False
     for entry in fields.get("Permissions", ()):
-        kinds = (
-            [v for k, v in entry.items() if k.lower() == "type"] if isinstance(entry, dict) else []
-        )
+        # Type is read first, because it decides whether With is an object or a container's name.
+        items = entry.items() if isinstance(entry, dict) else ()
+        kinds = [value for key, value in items if key.lower() == "type"]
         if kinds == [REPOSITORY]:
             subject = known_fields(entry, "a permission", Type=str, With=dict).get("With")
             details = known_fields(subject, "With", Id=str, Write=bool)
-            found[Target(REPOSITORY, details.get("Id", ""))] = details.get("Write", False)
+            write_by_target[Target(REPOSITORY, details.get("Id", ""))] = details.get("Write", False)
         elif kinds in ([], [""], [CONTAINER]):
             name = known_fields(entry, "a permission", Type=str, With=str).get("With", "")
-            found[Target(CONTAINER, name)] = False
+            write_by_target[Target(CONTAINER, name)] = False
         else:
             raise Invalid(f"the Type of a permission must be {CONTAINER} or {REPOSITORY}")
-    if not found:
+    if not write_by_target:
         raise Invalid("the request has no Permissions")
-    for target in found:
+    for target in write_by_target:
         check_name(target.name, f"{target.kind} name")
-    return found
+    return write_by_target
 
 
 def _document(by_target: Mapping[Target, Sequence[Grant]]) -> dict[str, Any]:

@@ -63,7 +63,7 @@ def exec_command(container: str, command: str, terminal: str, token: str) -> lis
     argv = ["podman", "exec", "--interactive", "--detach-keys=", f"--env={token}"]
     argv += ["--tty", f"--env=TERM={terminal}"] if terminal else []
     # For the sftp subsystem, sshd reports the host's own server as the client's command.
-    program = "".join(command.split()[:1])
+    program = next(iter(command.split()), "")
     if program == "internal-sftp" or program.endswith("/sftp-server"):
         return [*argv, container, "/bin/sh", "-c", _SFTP]
     return [*argv, container, "/bin/sh", "-c", _SHELL, "sh", *(["-c", command] if command else [])]
@@ -81,11 +81,16 @@ def _supervise(argv: list[str], token: str) -> int:
 
 
 def _hang_up(token: str) -> None:
-    """Send SIGHUP to the session's own process group. Daemons that it has started stay."""
+    """Send SIGHUP to the session's own process group. Daemons that it has started stay.
+
+    The session's process is a child of podman's monitor, conmon, with `token` in its environment.
+    """
     for directory in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):
-            parent = int((directory / "stat").read_bytes().rpartition(b")")[2].split()[1])
-            if Path(f"/proc/{parent}/comm").read_bytes() == b"conmon\n" and (
-                token.encode() in (directory / "environ").read_bytes().split(b"\0")
-            ):
+            # The file starts with `PID (NAME) STATE PARENT`, and NAME may contain anything.
+            after_name = (directory / "stat").read_bytes().rpartition(b")")[2]
+            parent = int(after_name.split()[1])
+            if Path(f"/proc/{parent}/comm").read_bytes() != b"conmon\n":
+                continue
+            if token.encode() in (directory / "environ").read_bytes().split(b"\0"):
                 os.killpg(int(directory.name), signal.SIGHUP)

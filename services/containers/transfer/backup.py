@@ -122,7 +122,7 @@ def save(
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
         listed = [{"Volume": entry.volume, "Path": entry.path} for entry in entries]
         archive.writestr(_MANIFEST, json.dumps({"Format": version, "Volumes": listed}, indent=2))
-        with nullcontext(list[str]()) if live else paused as names:
+        with nullcontext(list[str]()) if live else paused as stopped_names:
             for entry in entries:
                 say(f"Saving {entry.label}")
                 path = f"{entry.route}/archive"
@@ -136,7 +136,7 @@ def save(
                 ):
                     for chunk in stream:
                         member.write(chunk)
-    return Outcome(entries, names)
+    return Outcome(entries, stopped_names)
 
 
 def load(
@@ -172,6 +172,7 @@ def load(
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
         for old, new in pairs:
+            # This raises at the end of the archive if its checksum is wrong.
             for _ in checksum.verified(_chunks(archive, old)):
                 pass
             present = _describe(client, target.host, new)
@@ -193,7 +194,7 @@ def load(
 
         is_atomic = len(pairs) == 1
         users = _users(client, target.host, [new for _, new in pairs], data.owners, is_restore=True)
-        with _stopped(client, target.host, users, say, temporary=is_atomic) as names:
+        with _stopped(client, target.host, users, say, temporary=is_atomic) as stopped_names:
             for old, new in pairs:
                 say(f"Restoring {new.label}")
                 path = f"{new.route}/archive"
@@ -206,9 +207,9 @@ def load(
                     if sent and not is_atomic:
                         say("warning: nothing is started; restore again, and then use `gear start`")
                         # `_stopped` starts only the containers that are still in this list.
-                        names.clear()
+                        stopped_names.clear()
                     raise
-    return Outcome([new for _, new in pairs], names)
+    return Outcome([new for _, new in pairs], stopped_names)
 
 
 def _data(
@@ -223,22 +224,25 @@ def _data(
 
     def mounts_of(name: str) -> Any:
         """Return a container's mounts, and add it and those deployed with it to `owners`."""
-        found = _container(client, target.host, name)
-        owners.update((name, *found.get("Peers", ())))
-        return found["Mounts"]
+        container = _container(client, target.host, name)
+        owners.update((name, *container.get("Peers", ())))
+        return container["Mounts"]
 
     try:
         # The target is one container, whose paths need no prefix.
-        by_prefix = {"": mounts_of(target.name)}
+        mounts_by_prefix = {"": mounts_of(target.name)}
     except (NotFound, Invalid):
         names = sorted(member.name for member in projects.members(client, target))
         if not names:
             return _Data([Entry(check_volume(target.name))])
         # In a project, each path gets its container as a prefix, as in `db-1:/data`.
-        by_prefix = {f"{name.removeprefix(f'{target.name}-')}:": mounts_of(name) for name in names}
-    found: dict[str, Entry] = {}
-    shared: dict[str, str] = {}
-    for prefix, mounts in by_prefix.items():
+        project_prefix = f"{target.name}-"
+        mounts_by_prefix = {
+            f"{name.removeprefix(project_prefix)}:": mounts_of(name) for name in names
+        }
+    by_volume: dict[str, Entry] = {}
+    reason_by_shared_path: dict[str, str] = {}
+    for prefix, mounts in mounts_by_prefix.items():
         for mount in mounts:
             entry = Entry(mount["Place"], prefix + mount["Path"])
             if entry.is_directory and mount["ReadOnly"]:
@@ -247,22 +251,22 @@ def _data(
             if entry.is_directory and (volumes_only or not _is_data(client, target.host, entry)):
                 say(f"Leaving out {entry.volume}, which belongs to the host")
             elif others and not include_shared:
-                shared[entry.path] = (
+                reason_by_shared_path[entry.path] = (
                     f"{entry.label} is left out, because {', '.join(others)} can write there too"
                 )
             else:
                 _require_in_place(mount)
-                found.setdefault(entry.volume, entry)
+                by_volume.setdefault(entry.volume, entry)
                 owners.update(others)
-    for reason in dict.fromkeys(shared.values()):
+    for reason in dict.fromkeys(reason_by_shared_path.values()):
         say(f"warning: {reason}; to include it, pass --include-shared")
     # The archive of /srv/app includes /srv/app/logs, so the inner directory needs no entry.
     entries = [
         entry
-        for entry in found.values()
-        if not any(entry.volume.startswith(f"{other}/") for other in found)
+        for entry in by_volume.values()
+        if not any(entry.volume.startswith(f"{other}/") for other in by_volume)
     ]
-    return _Data(entries, shared, owners)
+    return _Data(entries, reason_by_shared_path, owners)
 
 
 def _all_shared(target: Locator) -> Conflict:
@@ -276,13 +280,13 @@ def _container(client: Client, host: Host, name: str) -> Any:
     unrelated containers that write there; `IsRelinked` and `IsUnmounted`; and `Loss`, the sentence
     that says which disk is not mounted.
     """
-    found = client.request(host, "GET", f"/container/{name}", query={"directories": "1"}).data
-    directories = found.get("Directories", {})
+    container = client.request(host, "GET", f"/container/{name}", query={"directories": "1"}).data
+    directories = container.get("Directories", {})
     mounts = [
         {**mount, "Place": mount["Source"], **directories.get(mount["Source"], {})}
-        for mount in found["Mounts"]
+        for mount in container["Mounts"]
     ]
-    return {**found, "Mounts": mounts}
+    return {**container, "Mounts": mounts}
 
 
 def _require_in_place(mount: dict[str, Any]) -> None:
@@ -298,15 +302,17 @@ def _require_in_place(mount: dict[str, Any]) -> None:
 
 def _is_data(client: Client, host: Host, directory: Entry) -> bool:
     """Return whether a host path has data, as opposed to a socket or a part of the system."""
-    if not (found := _describe(client, host, directory)):
+    if not (description := _describe(client, host, directory)):
         message = f"gear on {host} is too old to copy the directory {directory.volume}"
         raise Conflict(message, "update that host, or pass --volumes-only")
-    return bool(found["IsData"])
+    return bool(description["IsData"])
 
 
 def _require_outside(file: Path, host: Host, entries: Sequence[Entry]) -> None:
     """Raise Invalid if the backup file is inside a directory that is to be saved or replaced."""
-    for entry in entries if host.is_local else ():
+    if not host.is_local:
+        return
+    for entry in entries:
         if entry.is_directory and file.resolve().is_relative_to(Path(entry.volume).resolve()):
             message = f"{file} is inside {entry.volume}, which is a part of the backup"
             raise Invalid(message, "keep the file elsewhere")
@@ -333,11 +339,10 @@ def _matched(
         return [(saved[0], present[0])]
     pairs = []
     for old in saved:
-        alike = (
-            entry
-            for entry in present
-            if (entry.path == old.path if old.path else entry.volume == old.volume)
-        )
+        if old.path:
+            alike = (entry for entry in present if entry.path == old.path)
+        else:
+            alike = (entry for entry in present if entry.volume == old.volume)
         if not (new := next(alike, None)):
             message = f"the backup has {old.path or old.volume}, but {target} has no such volume"
             raise Conflict(message, "install the container with the volumes that it had")
@@ -359,7 +364,7 @@ def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, list[Entry]]]:
                 entries = [Entry(entry["Volume"], entry["Path"]) for entry in manifest["Volumes"]]
                 members = [archive.getinfo(entry.member) for entry in entries]
                 for member in members:
-                    archive.open(member).close()
+                    archive.open(member).close()  # Raises if the member cannot be read.
             except (ValueError, LookupError, TypeError, RuntimeError, OSError):
                 raise damaged from None
             if not members:
@@ -429,19 +434,19 @@ def _users(
         can_write_to_entry = own.shares_writes(Volume("", entry.volume))
         return can_write_to_entry and (is_inside or name in owners)
 
-    dependencies = {}
+    dependency_counts = {}
     for row in client.request(host, "GET", "/containers").data["Containers"]:
         if row["LoadState"] != "error":  # "error" means that its record is damaged.
-            found = _container(client, host, row["Id"])
-            if found["Started"] and any(
+            container = _container(client, host, row["Id"])
+            if container["Started"] and any(
                 is_affected(row["Id"], mount, entry)
-                for mount in found["Mounts"]
+                for mount in container["Mounts"]
                 for entry in entries
             ):
-                dependencies[row["Id"]] = len(found.get("After", ()))
+                dependency_counts[row["Id"]] = len(container.get("After", ()))
     # `After` includes indirect dependencies. So if web needs db, the list of web is longer than
     # that of db, and sorting by length stops web first.
-    return sorted(dependencies, key=lambda name: -dependencies[name])
+    return sorted(dependency_counts, key=lambda name: -dependency_counts[name])
 
 
 def _start(client: Client, host: Host, names: Sequence[str], say: Progress) -> None:

@@ -22,16 +22,16 @@ def copy_image(
 
     Returns `{"Name", "Id", "Copied"}`. Nothing is copied if the target has that image already.
     """
-    found = client.request(source, "GET", "/image", query={"name": image}).data
-    wanted = {"Name": found["Name"], "Id": found["Id"]}
+    original = client.request(source, "GET", "/image", query={"name": image}).data
+    wanted = {"Name": original["Name"], "Id": original["Id"]}
     try:
-        present = client.request(target, "GET", "/image", query={"name": found["Name"]}).data
+        present = client.request(target, "GET", "/image", query={"name": original["Name"]}).data
     except NotFound:
         present = {}
     if wanted.items() <= present.items():
         return wanted | {"Copied": False}
-    query = {"name": found["Name"], "id": found["Id"]}
-    _relay(client, source, target, "/image/archive", {"name": found["Id"]}, query, progress)
+    query = {"name": original["Name"], "id": original["Id"]}
+    _relay(client, source, target, "/image/archive", {"name": original["Id"]}, query, progress)
     return wanted | {"Copied": True}
 
 
@@ -76,11 +76,11 @@ def _relay(
 
 
 def _reported(archive: Stream, progress: Progress) -> Iterator[bytes]:
-    total = 0
-    reported = time.monotonic()
+    sent_bytes = 0
+    reported_at = time.monotonic()
     for chunk in archive:
         yield chunk
-        total += len(chunk)
-        if time.monotonic() - reported >= _REPORT_EVERY_S:
-            reported = time.monotonic()
-            progress(f"{megabytes(total, '.0f')} sent")
+        sent_bytes += len(chunk)
+        if time.monotonic() - reported_at >= _REPORT_EVERY_S:
+            reported_at = time.monotonic()
+            progress(f"{megabytes(sent_bytes, '.0f')} sent")

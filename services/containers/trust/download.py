@@ -44,7 +44,8 @@ def small_file(
     """Return a whole key or signature."""
     data = b""
     for chunk in chunks(source, verify_tls=verify_tls, headers=headers):
-        if len(data := data + chunk) > _MAX_SMALL_BYTES:
+        data += chunk
+        if len(data) > _MAX_SMALL_BYTES:
             shown = without_secrets(source) if _is_url(source) else source
             raise StrakeError(f"{shown} is too large for a key or a signature")
     return data

@@ -18,6 +18,10 @@ from services.lib.text import textfile
 _GPG = ("gpg", "--batch", "--no-tty", "--no-autostart", "--no-options")
 _OPENPGP_KEY_PACKETS = (b"\x94", b"\x95", b"\x96", b"\x98", b"\x99", b"\x9a", b"\xc5", b"\xc6")
 """The first byte of a secret or public key packet (RFC 9580, 4.2 and 5.5.1)."""
+# The fields of a record in gpg's colon-separated listing; see GnuPG's doc/DETAILS.
+_TYPE = 0
+_VALIDITY = 1
+_VALUE = 9
 _UNUSABLE = {"e": "has expired", "r": "is revoked"}
 _PUBLIC_ONLY = "give the public key: cosign.pub, or the output of gpg --armor --export"
 
@@ -44,8 +48,8 @@ def parse(data: bytes, where: str) -> list[Key]:
     if blocks:
         return [_sigstore_key(block, where) for block in blocks]
     is_openpgp = is_binary_openpgp or b"-----BEGIN PGP PUBLIC KEY" in data
-    if is_openpgp and (found := _openpgp_keys(data, where)):
-        return found
+    if is_openpgp and (keys := _openpgp_keys(data, where)):
+        return keys
     raise Invalid(f"{where} is not a sigstore or GPG public key", _PUBLIC_ONLY)
 
 
@@ -66,19 +70,20 @@ def _openpgp_keys(data: bytes, where: str) -> list[Key]:
     with _keyring() as home:
         listing = _gpg(home, "--with-colons", "--show-keys", stdin=data).text
         _gpg(home, "--import", stdin=data)
-        found = []
-        # The records are described in GnuPG's doc/DETAILS.
+        keys = []
+        # Each key's records start with a line `pub:...`, or `sec:...` if it is a private key.
         for block in re.split(r"(?m)^(?=pub:|sec:)", listing)[1:]:
             records = [line.split(":") for line in block.splitlines()]
-            if records[0][0] == "sec":
+            primary_key = records[0]
+            if primary_key[_TYPE] == "sec":
                 raise Invalid(f"{where} is a private key", _PUBLIC_ONLY)
-            fingerprint = next(record[9] for record in records if record[0] == "fpr")
-            if problem := _UNUSABLE.get(records[0][1]):
+            fingerprint = next(record[_VALUE] for record in records if record[_TYPE] == "fpr")
+            if problem := _UNUSABLE.get(primary_key[_VALIDITY]):
                 raise Invalid(f"the key {fingerprint} in {where} {problem}", "get a current key")
-            owner = next((record[9] for record in records if record[0] == "uid"), "")
+            owner = next((record[_VALUE] for record in records if record[_TYPE] == "uid"), "")
             if exported := _gpg(home, "--armor", "--export", fingerprint).stdout:
-                found.append(Key("gpg", fingerprint, exported, owner.replace("\\x3a", ":")))
-        return found
+                keys.append(Key("gpg", fingerprint, exported, owner.replace("\\x3a", ":")))
+        return keys
 
 
 def signer(file: Path, signature: bytes, keys: list[bytes]) -> str | None:

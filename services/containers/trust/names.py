@@ -54,7 +54,10 @@ def repository(name: str) -> str:
 
 
 def enclosing(prefix: str) -> list[str]:
-    """Return a prefix and the scopes that contain it, the most specific first."""
+    """Return a prefix and the scopes that contain it, the most specific first.
+
+    For `hub.example.com/a`, those are itself, `hub.example.com`, `*.example.com` and `*.com`.
+    """
     parts = prefix.split("/")
     labels = parts[0].partition(":")[0].split(".")
     paths = ["/".join(parts[:end]) for end in range(len(parts), 0, -1)]

@@ -2,6 +2,9 @@
 
 A requirement belongs to gear if all its keys are files in `KEY_DIRECTORY`. The edits leave every
 other requirement as it is.
+
+A policy looks like `{"default": [REQUIREMENT], "transports": {TRANSPORT: {SCOPE: [REQUIREMENT]}}}`.
+The scope "" is the default of its transport.
 """
 
 from __future__ import annotations
@@ -71,7 +74,8 @@ def add_key(policy: Policy, prefix: str, kind: str, fingerprint: str) -> None:
             )
     requirement = ours(policy).get(prefix)
     if requirement is None:
-        requirements.append(requirement := _new_requirement(kind))
+        requirement = _new_requirement(kind)
+        requirements.append(requirement)
     elif KINDS[requirement["type"]] != kind:
         raise Conflict(
             f"{prefix} has a {KINDS[requirement['type']]} key, and podman cannot accept one of two"
@@ -107,15 +111,15 @@ def remove(policy: Policy, prefix: str, fingerprint: str = "") -> None:
     """
     requirement = ours(policy).get(prefix)
     if requirement is None and not fingerprint:
-        _remove_exemption(policy, "docker", prefix, prefix)
+        _remove_exemption(policy, "docker", scope=prefix, what=prefix)
         return
     paths = key_paths(requirement or {})
-    found = [path for path in paths if _has_fingerprint(path, fingerprint)]
-    if requirement is None or not found:
+    to_remove = [path for path in paths if _has_fingerprint(path, fingerprint)]
+    if requirement is None or not to_remove:
         raise NotFound(f"{prefix} has no key {fingerprint}", "list the keys", command="gear trust")
-    if fingerprint and len(found) > 1:
+    if fingerprint and len(to_remove) > 1:
         raise Conflict(f"{fingerprint} matches several keys of {prefix}", "give more digits")
-    if kept := [path for path in paths if path not in found]:
+    if kept := [path for path in paths if path not in to_remove]:
         _set_paths(requirement, kept)
     else:
         _discard(policy, "docker", prefix, requirement)
@@ -129,7 +133,8 @@ def _has_fingerprint(path: str, part: str) -> bool:
 
 def exempt(policy: Policy, prefix: str) -> None:
     """Accept unsigned images under a prefix, or from archives if the prefix is empty."""
-    for transport in ("docker",) if prefix else ARCHIVES:
+    transports = ("docker",) if prefix else ARCHIVES
+    for transport in transports:
         if _table(policy, transport).setdefault(prefix, [ACCEPT]) == [ACCEPT]:
             continue
         if prefix in ours(policy):
@@ -140,7 +145,7 @@ def exempt(policy: Policy, prefix: str) -> None:
 
 def remove_archives(policy: Policy) -> None:
     """Undo `exempt` for archives."""
-    _remove_exemption(policy, ARCHIVES[0], "", "archives")
+    _remove_exemption(policy, ARCHIVES[0], scope="", what="archives")
     for transport in ARCHIVES[1:]:
         _discard(policy, transport, "", ACCEPT)
 
@@ -174,7 +179,7 @@ def _table(policy: Policy, transport: str) -> dict[str, list[Requirement]]:
 
 
 def _discard(policy: Policy, transport: str, scope: str, requirement: Requirement) -> None:
-    """Remove a requirement, and the containers that this leaves empty."""
+    """Remove a requirement, and the scope and tables that this leaves empty."""
     table = _table(policy, transport)
     if kept := [other for other in table.get(scope, []) if other != requirement]:
         table[scope] = kept

@@ -46,10 +46,12 @@ def read(root: Path) -> Sections:
     for path in sorted((root / DIRECTORY).glob("*.yaml"), key=lambda path: path.name != OUR_FILE):
         try:
             document = yaml.safe_load(textfile.read(path)) or {}
-            found = dict(document.get("docker") or {})
+            by_scope = dict(document.get("docker") or {})
             if document.get(_DEFAULT) is not None:
-                found[_DEFAULT] = document[_DEFAULT]
-            sections |= {scope: Section(path, dict(value or {})) for scope, value in found.items()}
+                by_scope[_DEFAULT] = document[_DEFAULT]
+            sections |= {
+                scope: Section(path, dict(value or {})) for scope, value in by_scope.items()
+            }
         except (yaml.YAMLError, AttributeError, TypeError, ValueError):
             raise StrakeError(f"{path} is not valid", "see containers-registries.d(5)") from None
     return sections
@@ -68,11 +70,15 @@ def render(sections: Sections, sigstore: Iterable[str], gpg: Mapping[str, str]) 
         sigstore: the prefixes whose signatures are attachments in the registry.
         gpg: the prefixes with GPG keys, each with its new lookaside URL, or empty to keep it.
     """
-    others = {scope: found for scope, found in sections.items() if found.file.name != OUR_FILE}
+    others = {
+        scope: section for scope, section in sections.items() if section.file.name != OUR_FILE
+    }
     ours: dict[str, dict[str, Any]] = {}
     for prefix, url in gpg.items():
         if prefix not in others:
-            if url := url or (sections[prefix].lookaside if prefix in sections else ""):
+            if not url and prefix in sections:
+                url = sections[prefix].lookaside
+            if url:
                 ours[prefix] = {"lookaside": url}
         elif url and url != others[prefix].lookaside:
             raise _defined_elsewhere(prefix, others[prefix], f"lookaside: {url}")
@@ -85,7 +91,11 @@ def render(sections: Sections, sigstore: Iterable[str], gpg: Mapping[str, str]) 
 
 
 def _scope_for_attachments(others: Sections, prefix: str) -> str | None:
-    """Return the nearest free scope from which a prefix inherits, or None if it is enabled."""
+    """Return the scope in which gear can enable attachments for a prefix, or None if they are on.
+
+    That is the nearest scope that no other file defines. Raises Conflict if another file turns
+    attachments off in a nearer scope, or if other files define all scopes.
+    """
     for scope in _lookup_order(prefix):
         if scope not in others:
             return scope
