@@ -40,12 +40,12 @@ class ElectionService:
         result = await recipes.txn(
             call,
             created_at(key, 0),
-            (put_op(key, request.value, lease),),
-            (range_op(rpc_pb2.RangeRequest(key=key)),),
+            success=(put_op(key, request.value, lease),),
+            failure=(range_op(rpc_pb2.RangeRequest(key=key)),),
         )
         revision = result.header.revision
         header = result.header
-        if not result.succeeded:
+        if not result.succeeded:  # the caller is a candidate already, and keeps its place
             own = result.responses[0].response_range.kvs[0]
             revision = own.create_revision
             if own.value != request.value:

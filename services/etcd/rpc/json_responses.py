@@ -37,9 +37,11 @@ def _add_object(out: list[bytes], schema: Schema, data: bytes, at: int, end: int
     while at < end:
         count += 1
         if count % _FIELDS_PER_TURN == 0:
-            sleep(0)  # Compiled code never lets the event loop's thread run by itself.
+            # This may run in a worker thread, and compiled code does not release the GIL itself.
+            sleep(0)
         tag, at = read_varint(data, at)
         field = schema.by_number[tag >> 3]
+        # The values of a repeated field are adjacent, and form one JSON array.
         if previous is not None:
             out.append(b"]," if previous.is_repeated and field is not previous else b",")
         if field is not previous:
@@ -55,7 +57,7 @@ def _add_value(out: list[bytes], field: Field, data: bytes, at: int) -> int:
     if field.is_varint and not field.is_repeated:
         out.append(_number(field, number))
         return at
-    end = at + number
+    end = at + number  # for all other fields, the varint is the length
     if field.type_name == "message":
         # A list of millions of pieces would take long to join, without letting other threads run.
         inner: list[bytes] = []

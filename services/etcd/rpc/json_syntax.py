@@ -35,7 +35,7 @@ def syntax_error(text: str) -> str:
 
 def _walk(text: str) -> None:
     """Scan one JSON value. Raises IndexError if it is truncated, or _InvalidCharacterError."""
-    closing: list[str] = []
+    closing: list[str] = []  # the bracket that each open object or array still needs
     pos = _skip(text, 0)
     while True:
         if text[pos] in "{[" and len(closing) == _MAX_DEPTH:
@@ -53,6 +53,7 @@ def _walk(text: str) -> None:
                 continue
         else:
             pos = _skip(text, _scalar(text, pos))
+        # A value has ended. Close the containers that end with it, and go on to the next value.
         while closing and text[pos] == closing[-1]:
             closing.pop()
             pos = _skip(text, pos + 1)
@@ -139,5 +140,10 @@ def _digits(text: str, pos: int, where: str) -> int:
 def _fail(text: str, pos: int, where: str) -> NoReturn:
     # Go scans bytes, and prints the offending byte as the code point with that value.
     char = chr(text[pos].encode("utf-8", "surrogatepass")[0])
-    shown = "\\'" if char == "'" else char if char == '"' else escape_char(char)
+    if char == "'":
+        shown = "\\'"
+    elif char == '"':
+        shown = char
+    else:
+        shown = escape_char(char)
     raise _InvalidCharacterError(f"invalid character '{shown}' {where}")

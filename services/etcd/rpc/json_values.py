@@ -66,7 +66,8 @@ def _single(field: Field, item: Any, depth: int) -> bytes:
     """Encode a field. A scalar's default value is left out, unless it selects a oneof's member."""
     content = _content(field, item, depth)
     if field.is_varint:
-        if not content or (content == b"\0" and not field.oneof):
+        is_omitted_default = content == b"\0" and not field.oneof
+        if not content or is_omitted_default:
             return b""
         return field.tag + content
     if content or field.oneof or field.type_name == "message":
@@ -123,7 +124,8 @@ def _enum(numbers: dict[str, int], item: Any) -> int | None:
 
 def _integer(allowed: range, item: Any) -> int:
     if isinstance(item, str) and (match := _NUMBER.fullmatch(item)):
-        item = float(item) if match[2] or match[3] else int(item)
+        fraction_or_exponent = match[2] or match[3]
+        item = float(item) if fraction_or_exponent else int(item)
     if isinstance(item, float) and item.is_integer():
         item = int(item)
     if not isinstance(item, int) or isinstance(item, bool) or item not in allowed:
@@ -165,7 +167,10 @@ def _is_base64(text: str) -> bool:
     match = _BASE64.fullmatch(letters)
     if match is None:
         return False
-    return len(letters) % 4 == 0 if len(text) % 4 == 0 else not match[1] and len(letters) % 4 != 1
+    if len(text) % 4 == 0:
+        return len(letters) % 4 == 0
+    padding = match[1]
+    return not padding and len(letters) % 4 != 1  # a single last letter cannot encode a byte
 
 
 def _token(value: Any) -> str:

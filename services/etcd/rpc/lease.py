@@ -15,6 +15,12 @@ from services.etcd.state.state_machine import RequestField
 from services.etcd.state.strict_auth import require
 from services.etcd.state.wire import delimited, record_fields, varint_field
 
+# Field numbers of LeaseKeepAliveResponse and LeaseTimeToLiveResponse.
+_ID_FIELD = 2
+_TTL_FIELD = 3
+_GRANTED_TTL_FIELD = 4
+_KEYS_TAG = b"\x2a"
+
 
 class GrantCall(Call, Protocol):
     """A LeaseGrant call."""
@@ -55,7 +61,7 @@ class LeaseService:
     async def keep_alive(self, call: StreamCaller[rpc_pb2.LeaseKeepAliveRequest]) -> None:
         """Renew a lease per request and respond with its TTL, or 0 if it does not exist."""
         self._base.admit(call)
-        renewed: set[int] = set()
+        renewed: set[int] = set()  # under strict rules, the leases that `recheck` looks at
 
         def recheck() -> None:
             if not all(self._may_use(call, lease_id) for lease_id in renewed):
@@ -71,9 +77,11 @@ class LeaseService:
                 if self._base.strict is not None:
                     renewed.add(request.ID)
                     lessor = self._base.machine.store.lessor
-                    if len(renewed) > 2 * len(lessor):
+                    if len(renewed) > 2 * len(lessor):  # most of them no longer exist
                         renewed = {lease_id for lease_id in renewed if lease_id in lessor}
-                await call.send(header + varint_field(2, request.ID) + varint_field(3, ttl))
+                await call.send(
+                    header + varint_field(_ID_FIELD, request.ID) + varint_field(_TTL_FIELD, ttl)
+                )
 
     def _may_use(self, call: Caller, lease_id: int) -> bool:
         strict = self._base.strict
@@ -100,26 +108,27 @@ class LeaseService:
         """Return the remaining TTL of a lease, or -1 if it does not exist."""
         base = self._base
         base.admit(call)
-        revision = await self._check_keys(request, call)
+        auth_revision = await self._check_keys(request, call)
         try:
             view = await base.backend.leases.view(request.ID, request.keys or bool(base.strict))
         except EtcdError as error:
             if error.error_code is not ErrorCode.LEASE_NOT_FOUND:
                 raise
-            return base.header_now() + varint_field(2, request.ID) + varint_field(3, -1)
+            header = base.header_now()
+            return header + varint_field(_ID_FIELD, request.ID) + varint_field(_TTL_FIELD, -1)
         if base.strict is not None:
             is_own = not request.keys and self._may_use(call, request.ID)
             name = call.peer.common_name
             require(is_own or base.strict.may_view_lease(name, request.ID, view.keys))
         elif request.keys and base.machine.auth.enabled:
-            self._check_revision(revision)
+            self._check_revision(auth_revision)
         return b"".join(
             (
                 base.header_now(),
-                varint_field(2, view.lease_id),
-                varint_field(3, view.remaining),
-                varint_field(4, view.granted),
-                record_fields(b"\x2a", list(view.keys)) if request.keys else b"",
+                varint_field(_ID_FIELD, view.lease_id),
+                varint_field(_TTL_FIELD, view.remaining),
+                varint_field(_GRANTED_TTL_FIELD, view.granted),
+                record_fields(_KEYS_TAG, list(view.keys)) if request.keys else b"",
             )
         )
 
@@ -130,17 +139,18 @@ class LeaseService:
         """
         auth = self._base.machine.auth
         lessor = self._base.machine.store.lessor
-        revision = auth.revision
+        auth_revision = auth.revision
         if request.keys and auth.enabled:
             info = await self._base.identify(call)
             if not info.username:
                 raise EtcdError(ErrorCode.USER_EMPTY)
-            for key in lessor.keys(request.ID) if request.ID in lessor else ():
-                auth.check_read(info, key)
-        return revision
+            if request.ID in lessor:
+                for key in lessor.keys(request.ID):
+                    auth.check_read(info, key)
+        return auth_revision
 
-    def _check_revision(self, revision: int) -> None:
-        if self._base.machine.auth.revision != revision:
+    def _check_revision(self, auth_revision: int) -> None:
+        if self._base.machine.auth.revision != auth_revision:
             raise EtcdError(ErrorCode.AUTH_OLD_REVISION)
 
     async def leases(self, request: rpc_pb2.LeaseLeasesRequest, call: Caller) -> bytes:
@@ -148,5 +158,10 @@ class LeaseService:
         base = self._base
         base.admit(call)
         await base.check_authenticated(call)
-        ids = (each for each in base.machine.store.lessor.ids() if self._may_use(call, each))
+        ids = (
+            lease_id
+            for lease_id in base.machine.store.lessor.ids()
+            if self._may_use(call, lease_id)
+        )
+        # Field 2 is a repeated LeaseStatus, whose field 1 is the ID.
         return base.header_now() + b"".join(delimited(2, varint_field(1, i)) for i in ids)

@@ -26,25 +26,25 @@ class LockService:
         lease = await recipes.lease_for(call, request.lease)
         prefix = request.name + b"/"
         key = prefix + b"%x" % lease
-        owner = range_op(first_created(prefix))
+        read_holder = range_op(first_created(prefix))
         result = await recipes.txn(
             call,
             created_at(key, 0),
-            (put_op(key, b"", lease), owner),
-            (range_op(rpc_pb2.RangeRequest(key=key)), owner),
+            success=(put_op(key, b"", lease), read_holder),
+            failure=(range_op(rpc_pb2.RangeRequest(key=key)), read_holder),
         )
-        revision = result.header.revision
-        if not result.succeeded:
-            revision = result.responses[0].response_range.kvs[0].create_revision
+        own_revision = result.header.revision
+        if not result.succeeded:  # the key exists already, and keeps its place in the queue
+            own_revision = result.responses[0].response_range.kvs[0].create_revision
         holders = result.responses[1].response_range.kvs
         header = result.header
-        if holders and holders[0].create_revision != revision:
-            async with recipes.queued(call, key, revision):
-                await recipes.wait_for_turn(call, prefix, revision - 1)
-                own = await recipes.range(call, rpc_pb2.RangeRequest(key=key))
-                if not own.kvs:
+        if holders and holders[0].create_revision != own_revision:
+            async with recipes.queued(call, key, own_revision):
+                await recipes.wait_for_turn(call, prefix, own_revision - 1)
+                own_key = await recipes.range(call, rpc_pb2.RangeRequest(key=key))
+                if not own_key.kvs:
                     raise EtcdError(ErrorCode.SESSION_EXPIRED)
-            header = own.header
+            header = own_key.header
         return lock_pb2.LockResponse(header=header, key=key).SerializeToString()
 
     async def unlock(self, request: lock_pb2.UnlockRequest, call: Caller) -> bytes:

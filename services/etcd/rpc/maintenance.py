@@ -90,8 +90,8 @@ class MaintenanceService:
         await self._admit(call)
         header = self._base.header_now()
         with self._timed("etcd_mvcc_hash_duration_seconds"):
-            total = await run_in_steps(self._base.machine.store.state_hash_steps())
-        return header + varint_field(2, total)
+            store_hash = await run_in_steps(self._base.machine.store.state_hash_steps())
+        return header + varint_field(2, store_hash)
 
     async def hash_kv(self, request: rpc_pb2.HashKVRequest, call: Caller) -> bytes:
         """Return a hash of the key-value history. Yields to the event loop while hashing."""
@@ -100,13 +100,13 @@ class MaintenanceService:
         header = base.header_now()
         try:
             with self._timed("etcd_mvcc_hash_rev_duration_seconds"):
-                found = await run_in_steps(base.machine.store.hash_steps(request.revision))
+                key_hash = await run_in_steps(base.machine.store.hash_steps(request.revision))
         except CompactedError:
             raise EtcdError(ErrorCode.COMPACTED) from None
         except FutureRevisionError:
             raise EtcdError(ErrorCode.FUTURE_REVISION) from None
         response = rpc_pb2.HashKVResponse(
-            hash=found.hash, compact_revision=found.compacted, hash_revision=found.revision
+            hash=key_hash.hash, compact_revision=key_hash.compacted, hash_revision=key_hash.revision
         )
         return header + response.SerializeToString()
 
@@ -118,6 +118,7 @@ class MaintenanceService:
         digest = hashlib.sha256()
         padding = bytes(-stream.size % _SECTOR_SIZE)
         remaining = stream.size + len(padding)
+        # The fields of SnapshotResponse are remaining_bytes 2, blob 3 and version 4.
         version = delimited(4, STORAGE_VERSION.encode())
 
         async def send(data: bytes) -> None:
@@ -153,12 +154,12 @@ class MaintenanceService:
             await self._check_target(request.version)
         elif request.action == rpc_pb2.DowngradeRequest.ENABLE:
             target = await self._check_target(request.version)
-            await self._set_downgrade(call, True, target)
+            await self._set_downgrade(call, enabled=True, version=target)
         elif request.action == rpc_pb2.DowngradeRequest.CANCEL:
             await self._base.barrier()
             if not self._base.machine.cluster.downgrade_target:
                 raise EtcdError(ErrorCode.NO_INFLIGHT_DOWNGRADE)
-            await self._set_downgrade(call, False, "")
+            await self._set_downgrade(call, enabled=False, version="")
         else:
             raise EtcdError(ErrorCode.UNKNOWN_METHOD)
         version = self._base.machine.cluster.version

@@ -60,7 +60,8 @@ class Services:
     """All gRPC services of a node."""
 
     def __init__(self, backend: Backend) -> None:
-        base = self.base = ServiceBase(backend)
+        base = ServiceBase(backend)
+        self.base = base
         watches = WatchService(base)
         recipes = Recipes(base, watches)
         reflection = ReflectionService(self._names)
@@ -76,7 +77,8 @@ class Services:
             *_health(HealthService(base)),
             _rpc("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", reflection.info),
         )
-        self.strict = strict = base.strict
+        strict = base.strict
+        self.strict = strict
         if strict is not None:
             self.rpcs = tuple(
                 replace(rpc, handler=restricted(strict, rpc.path, rpc.kind, rpc.handler))
@@ -105,7 +107,8 @@ def _rpc(
     `parse` replaces the default parser, for a handler that does not take the plain protobuf
     message. `text` is passed to `requests.parser`.
     """
-    method = Default().FindMethodByName(path[1:].replace("/", "."))
+    full_name = path[1:].replace("/", ".")  # such as etcdserverpb.KV.Put
+    method = Default().FindMethodByName(full_name)
     kind = Kind.BATCH if batched else _KINDS[method.client_streaming, method.server_streaming]
     request = GetMessageClass(method.input_type)
     response = GetMessageClass(method.output_type)
@@ -157,6 +160,7 @@ def _maintenance(service: MaintenanceService) -> Iterator[Rpc]:
 
 
 def _auth(auth: AuthService) -> Iterator[Rpc]:
+    # The numbers are the requests' fields in InternalRaftRequest.
     handlers: tuple[tuple[str, str, Callable[..., Any]], ...] = (
         ("AuthEnable", "enable", auth.proposal(1000)),
         ("AuthDisable", "disable", auth.proposal(1011)),

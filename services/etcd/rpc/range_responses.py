@@ -21,6 +21,8 @@ from services.etcd.state.wire import Range, record_fields
 STEP_RECORDS: Final = 1000
 MAX_WAITING: Final = 16
 """Limits the memory of responses that no connection accounts for yet."""
+_KVS_TAG: Final = b"\x12"
+"""The protobuf tag of the records in a RangeResponse."""
 
 
 class RangeCall(Call, Protocol):
@@ -35,6 +37,7 @@ class RangeResponder:
     def __init__(self, base: ServiceBase) -> None:
         self._base = base
         self._waiting: deque[Iterator[bool]] = deque()
+        """The steps of each unfinished response. They yield True until the response is sent."""
 
     def answer(self, call: RangeCall) -> None:
         """Answer a call now, or in the next iterations of the event loop. Call it with `guard`."""
@@ -67,22 +70,23 @@ class RangeResponder:
         A step ends at a key and has no limit. With a limit, it would count all that is left.
         """
         store = self._base.machine.store
-        asked = call.request.query
-        parts = [self._base.header(first.revision), record_fields(b"\x12", first.records)]
-        revision = asked.revision if asked.revision > 0 else first.revision
+        query = call.request.query
+        parts = [self._base.header(first.revision), record_fields(_KVS_TAG, first.records)]
+        revision = query.revision if query.revision > 0 else first.revision
         start = key_of(first.records[-1]) + b"\0"
-        missing = first.count - len(first.records)
-        while missing:
+        records_left = first.count - len(first.records)
+        while records_left:
             yield True
-            keys = next(store.keyspace.index.scan(start, asked.end), None)
-            end = keys[-1] + b"\0" if keys else asked.end
+            keys = next(store.keyspace.index.scan(start, query.end), None)
+            end = keys[-1] + b"\0" if keys else query.end
             try:
-                records = store.range(asked._replace(key=start, end=end, revision=revision)).records
-            except CompactedError:  # If the caller named no revision, a later one serves too.
+                records = store.range(query._replace(key=start, end=end, revision=revision)).records
+            except CompactedError:
+                # Start again. That succeeds, at a later revision, if the caller named none.
                 guard(self._base, call, self._select_at_once)
                 return
-            parts.append(record_fields(b"\x12", records))
-            missing -= len(records)
+            parts.append(record_fields(_KVS_TAG, records))
+            records_left -= len(records)
             start = end
         parts.append(range_ending(RangeResult([], first.count, False, first.revision)))
         call.reply_in_parts(parts)
@@ -110,7 +114,7 @@ def _is_plain_list(query: RangeQuery) -> bool:
 def _encoding_steps(call: Call, header: bytes, result: RangeResult) -> Iterator[bool]:
     parts = [header]
     for at in range(0, len(result.records), STEP_RECORDS):
-        parts.append(record_fields(b"\x12", result.records[at : at + STEP_RECORDS]))
+        parts.append(record_fields(_KVS_TAG, result.records[at : at + STEP_RECORDS]))
         yield True
     parts.append(range_ending(result))
     call.reply_in_parts(parts)

@@ -25,6 +25,7 @@ LEASE_TTL = 60
 """The TTL in seconds of the lease that is granted if the caller does not provide one."""
 
 _QUEUE = 64
+"""The number of queued batches at which a watcher stalls."""
 
 
 def prefix_end(prefix: bytes) -> bytes:
@@ -191,7 +192,7 @@ class Recipes:
 
         def recheck() -> None:
             if not self.base.may_read(call, key, range_end):
-                queue.put_nowait(None)
+                queue.put_nowait(None)  # ends the loop below, which then raises
 
         hub = self.base.machine.hub
         watcher = hub.watch(key, sink, range_end, start_revision=revision)

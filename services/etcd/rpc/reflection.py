@@ -56,16 +56,18 @@ class ReflectionService:
 
 def _files(file: FileDescriptor) -> _Response:
     """Return a response with a file descriptor and its transitive imports, without duplicates."""
-    found: dict[str, bytes] = {}
+    serialized_by_name: dict[str, bytes] = {}
 
-    def add(each: FileDescriptor) -> None:
-        if each.name not in found:
-            found[each.name] = each.serialized_pb
-            for other in each.dependencies:
-                add(other)
+    def add(descriptor: FileDescriptor) -> None:
+        if descriptor.name not in serialized_by_name:
+            serialized_by_name[descriptor.name] = descriptor.serialized_pb
+            for dependency in descriptor.dependencies:
+                add(dependency)
 
     add(file)
-    files = reflection_pb2.FileDescriptorResponse(file_descriptor_proto=list(found.values()))
+    files = reflection_pb2.FileDescriptorResponse(
+        file_descriptor_proto=list(serialized_by_name.values())
+    )
     return _Response(file_descriptor_response=files)
 
 

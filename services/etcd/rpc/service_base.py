@@ -29,7 +29,8 @@ KV_OVERHEAD: Final = 256
 LEASE_OVERHEAD: Final = 64
 """The estimated storage overhead of a key or a lease in bytes, for quota checks."""
 _SMALL_WRITE_BYTES: Final = 64 << 10
-_LARGE_WRITES_UNTIL, _USERS_UNTIL = 0.8, 0.95
+_LARGE_WRITES_UNTIL = 0.8
+_USERS_UNTIL = 0.95
 """Parts of the quota; see `ServiceBase.in_reserve`."""
 
 _POSITIVE: Final = (1 << 63) - 1
@@ -178,7 +179,8 @@ class ServiceBase:
         """Return an ID for a lease that the caller grants."""
         if self.strict is not None:
             return self.strict.new_lease_id(caller.peer)
-        return self.backend.next_id() & _POSITIVE or self.new_lease_id(caller)
+        lease_id = self.backend.next_id() & _POSITIVE
+        return lease_id or self.new_lease_id(caller)  # 0 is not a valid ID
 
     # --- consensus
 
@@ -257,13 +259,15 @@ class ServiceBase:
         """
         quota = self._settings.quota_bytes
         used = self._store.size
-        is_large = size > _SMALL_WRITE_BYTES and used >= _LARGE_WRITES_UNTIL * quota
-        if not (
-            self.strict and quota and size and (is_large or used + size > _USERS_UNTIL * quota)
-        ):
+        if self.strict is None or not quota or not size:
             return False
-        found = self.machine.auth.user(user)
-        return self.machine.auth.enabled and not (found and found.is_root)
+        over_large_limit = size > _SMALL_WRITE_BYTES and used >= _LARGE_WRITES_UNTIL * quota
+        over_user_limit = used + size > _USERS_UNTIL * quota
+        if not over_large_limit and not over_user_limit:
+            return False
+        account = self.machine.auth.user(user)
+        is_root = account is not None and account.is_root
+        return self.machine.auth.enabled and not is_root
 
     def reject_no_space(self, reject: Callable[[ErrorCode], None]) -> None:
         """Activate this member's NOSPACE alarm if needed, then call `reject` with NO_SPACE."""
@@ -288,7 +292,7 @@ def needs_leader(caller: Caller) -> bool:
 
 
 def _token(metadata: Metadata) -> str | None:
-    values = dict(reversed(metadata))
+    values = dict(reversed(metadata))  # the first value of a repeated key wins
     token = values.get("token", values.get("authorization"))
     return token if isinstance(token, str) else None
 

@@ -30,13 +30,13 @@ _AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 def restricted(
     strict: StrictAuth, path: str, kind: Kind, handler: Callable[..., Any]
 ) -> Callable[..., Any]:
-    """Wrap a method's handler, so that it serves only permitted clients while they stay so."""
+    """Wrap a method's handler, to reject clients that lack or lose permission to call it."""
     if kind is Kind.BATCH:
         return handler  # these handlers admit and identify each call
     for_users = path.startswith(_FOR_USERS)
 
     async def serve(*arguments: Any) -> Any:
-        call = arguments[-1]
+        call = arguments[-1]  # a handler takes (request, call), or only the call
         check = strict.admits if for_users or _lists_alarms(arguments[0]) else strict.is_root
         require(check(call.peer) and path != _AUTHENTICATE)
 

@@ -31,10 +31,15 @@ FRAGMENT_OVERHEAD: Final = 512 * 1024
 """A response is fragmented once it exceeds the maximum request size by this many bytes."""
 
 _NO_ID: Final = -1
+_MIN_PROGRESS_INTERVAL: Final = 0.1
+
+# The fields of WatchResponse: by number, or for a flag, encoded with the value true.
+_WATCH_ID_FIELD: Final = 2
+_COMPACT_REVISION_FIELD: Final = 5
+_CANCEL_REASON_FIELD: Final = 6
 _CREATED: Final = b"\x18\x01"
 _CANCELED: Final = b"\x20\x01"
 _FRAGMENT: Final = b"\x38\x01"
-_MIN_PROGRESS_INTERVAL: Final = 0.1
 
 _WatchCall = StreamCaller[rpc_pb2.WatchRequest]
 
@@ -132,7 +137,9 @@ class WatchStream:
 
     def recheck(self) -> None:
         """Cancel the watchers of keys that the client may no longer read."""
-        reason = delimited(6, ErrorCode.PERMISSION_DENIED.go_error_string.encode())
+        reason = delimited(
+            _CANCEL_REASON_FIELD, ErrorCode.PERMISSION_DENIED.go_error_string.encode()
+        )
         for watch in list(self._watches.values()):
             if not self._base.may_read(self._call, *watch.keys):
                 self._cancel(watch.watch_id, reason)
@@ -150,14 +157,14 @@ class WatchStream:
         elif request.watch_id in self._watches and request.watch_id:
             self._reject(ErrorCode.DUPLICATE_WATCH_ID.text)
         elif request.start_revision < 0 and self._base.machine.store.compacted <= 0:
-            self._reject(ErrorCode.COMPACTED.text)  # After a compaction, the hub says so.
+            self._reject(ErrorCode.COMPACTED.text)  # After a compaction, the hub reports this.
         else:
             self._start(request, key)
 
     def _start(self, request: rpc_pb2.WatchCreateRequest, key: bytes) -> None:
         watch_id = request.watch_id or self._free_id()
         # Send the created response first, because the hub may deliver events immediately.
-        self._write(self._base.header_now() + varint_field(2, watch_id) + _CREATED)
+        self._write(self._base.header_now() + varint_field(_WATCH_ID_FIELD, watch_id) + _CREATED)
         watcher = self._hub.watch(
             key,
             self._sink,
@@ -168,7 +175,8 @@ class WatchStream:
             no_delete=rpc_pb2.WatchCreateRequest.NODELETE in request.filters,
         )
         watch = _Watch(watch_id, watcher, key, request)
-        self._watches[watch_id] = self._by_watcher[watcher] = watch
+        self._watches[watch_id] = watch
+        self._by_watcher[watcher] = watch
         if request.start_revision:
             self._service.pump()
         if request.progress_notify and not self._notifying:
@@ -178,20 +186,26 @@ class WatchStream:
     def _free_id(self) -> int:
         while self._next_id in self._watches:
             self._next_id += 1
+        watch_id = self._next_id
         self._next_id += 1
-        return self._next_id - 1
+        return watch_id
 
     def _reject(self, reason: str) -> None:
         """Reject a create request, with a response that is both created and canceled."""
-        prefix = self._base.header_now() + varint_field(2, _NO_ID)
-        self._write(b"".join((prefix, _CREATED, _CANCELED, delimited(6, reason.encode()))))
+        prefix = self._base.header_now() + varint_field(_WATCH_ID_FIELD, _NO_ID)
+        self._write(
+            b"".join(
+                (prefix, _CREATED, _CANCELED, delimited(_CANCEL_REASON_FIELD, reason.encode()))
+            )
+        )
 
     def _cancel(self, watch_id: int, reason: bytes = b"") -> None:
         watch = self._watches.pop(watch_id, None)
         if watch is not None:
             self._by_watcher.pop(watch.watcher, None)
             self._hub.cancel(watch.watcher)
-            self._write(self._base.header_now() + varint_field(2, watch_id) + _CANCELED + reason)
+            prefix = self._base.header_now() + varint_field(_WATCH_ID_FIELD, watch_id)
+            self._write(prefix + _CANCELED + reason)
 
     # --- events
 
@@ -207,12 +221,16 @@ class WatchStream:
         if batch.compacted:
             # The watch ID stays reserved until the client cancels the watch.
             del self._by_watcher[watcher]
-            prefix = self._base.header(0) + varint_field(2, watch.watch_id)
-            self._write(b"".join((prefix, _CANCELED, varint_field(5, batch.compacted))))
+            prefix = self._base.header(0) + varint_field(_WATCH_ID_FIELD, watch.watch_id)
+            self._write(
+                b"".join(
+                    (prefix, _CANCELED, varint_field(_COMPACT_REVISION_FIELD, batch.compacted))
+                )
+            )
             return True
         watch.idle = False
         self._hub.events_sent += len(batch.events)
-        prefix = self._base.header(batch.revision) + varint_field(2, watch.watch_id)
+        prefix = self._base.header(batch.revision) + varint_field(_WATCH_ID_FIELD, watch.watch_id)
         pause = self._base.machine.store.keyspace.pause
         body = batch.encode(watcher.prev_kv, pause)
         if watch.fragment and len(prefix) + len(body) >= self._max_size and len(batch.events) > 1:
@@ -260,8 +278,9 @@ class WatchStream:
         cancelled.
         """
         batch = self._progress(self._by_watcher.values())
-        if batch is not None and self._watches and len(self._watches) == len(self._by_watcher):
-            self._write(self._base.header(batch.revision) + varint_field(2, _NO_ID))
+        none_compacted = len(self._watches) == len(self._by_watcher)
+        if batch is not None and self._watches and none_compacted:
+            self._write(self._base.header(batch.revision) + varint_field(_WATCH_ID_FIELD, _NO_ID))
 
     async def _notify(self) -> None:
         """Send periodic progress notifications to the idle watchers that requested them."""
@@ -274,7 +293,7 @@ class WatchStream:
                 batch = self._progress((watch,))
                 if watch.progress and watch.idle and batch is not None:
                     prefix = self._base.header(batch.revision)
-                    self._write(prefix + varint_field(2, watch.watch_id))
+                    self._write(prefix + varint_field(_WATCH_ID_FIELD, watch.watch_id))
                 watch.idle = True
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:

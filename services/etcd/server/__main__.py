@@ -82,9 +82,13 @@ def _run(parsed: ParsedFlags) -> int:
     from services.etcd.server.serve import serve
 
     config = configure(parsed)
-    v = config.extra
-    rotation = read_rotation(v["log_rotation_config_json"]) if v["enable_log_rotation"] else None
-    logs.configure(v["log_level"], v["log_format"], v["log_outputs"].split(","), rotation)
+    flags = config.extra
+    rotation = (
+        read_rotation(flags["log_rotation_config_json"]) if flags["enable_log_rotation"] else None
+    )
+    logs.configure(
+        flags["log_level"], flags["log_format"], flags["log_outputs"].split(","), rotation
+    )
     log = logging.getLogger(f"{logs.ROOT}.server")
     if ignored := parsed.ignored_settings():
         text = "ignoring settings that have no effect in this implementation: %s"

@@ -42,8 +42,9 @@ def _min_lease_ttl(config: Config) -> int:
 
     As in upstream etcd, it is 1.5 election timeouts, so that a lease survives an election.
     """
-    ticks = int(config.election / config.heartbeat + 0.5)
-    return math.ceil(3 * ticks // 2 * config.heartbeat)
+    election_ticks = int(config.election / config.heartbeat + 0.5)
+    ttl_ticks = 3 * election_ticks // 2
+    return math.ceil(ttl_ticks * config.heartbeat)
 
 
 async def serve(config: Config) -> int:
@@ -55,7 +56,7 @@ async def serve(config: Config) -> int:
     """
     stopped = stop_signal()
     config = certificates.ensure_auto_tls(config)
-    data = DataDir(config.data_dir, config.wal_dir, not config.extra["unsafe_no_fsync"])
+    data = DataDir(config.data_dir, config.wal_dir, fsync=not config.extra["unsafe_no_fsync"])
     ports = ClientPorts(config, tls.client_tls_config(config.client_tls, config.extra))
     discovered: tuple[str, ...] = ()
     if not _starts_as_proxy(config, data):
@@ -83,16 +84,16 @@ async def serve(config: Config) -> int:
 
 def _starts_as_proxy(config: Config, data: DataDir) -> bool:
     """Decide the role. As in upstream etcd, the data directory takes precedence over the flags."""
-    asked = config.extra["proxy"] != "off"
+    wants_proxy = config.extra["proxy"] != "off"
     was_proxy = data.cluster_file.exists()
     if data.exists:
-        if asked or was_proxy:
+        if wants_proxy or was_proxy:
             log.warning("%s holds a member's data; starting as a member, not a proxy", data.path)
         return False
-    if was_proxy and not asked:
+    if was_proxy and not wants_proxy:
         text = "%s belongs to a proxy; starting as a proxy (to start a member, delete %s)"
         log.warning(text, data.path, data.cluster_file.parent)
-    return asked or was_proxy
+    return wants_proxy or was_proxy
 
 
 async def _serve_member(
@@ -117,7 +118,8 @@ async def _serve_member(
     node = Node(config, settings_of(config), data, machine, start_state, contexts, ports.flush)
     if runtime_directory := os.environ.get("RUNTIME_DIRECTORY"):
         node.alarm_report.directory = Path(runtime_directory)
-    if config.extra["enable_v2"] and config.compaction == Compaction():
+    compaction_is_off = config.compaction == Compaction()
+    if config.extra["enable_v2"] and compaction_is_off:
         log.warning(
             "automatic compaction is off, so every v2 write and TTL refresh is kept until the "
             "store is full",
@@ -180,23 +182,23 @@ def _report_ready(node: Node) -> None:
 
 def new_state_machine(config: Config) -> StateMachine:
     """Return an empty state machine for a member."""
-    v = config.extra
-    tokens = create_token_provider(v["auth_token"], float(v["auth_token_ttl"]), time.time)
+    flags = config.extra
+    tokens = create_token_provider(flags["auth_token"], float(flags["auth_token_ttl"]), time.time)
     return StateMachine(Store(Lessor(_min_lease_ttl(config))), tokens)
 
 
 def settings_of(config: Config) -> Settings:
     """Return the limits and options of a member's services."""
-    v = config.extra
+    flags = config.extra
     return Settings(
-        max_request_bytes=v["max_request_bytes"],
-        max_txn_ops=v["max_txn_ops"],
+        max_request_bytes=flags["max_request_bytes"],
+        max_txn_ops=flags["max_txn_ops"],
         quota_bytes=config.quota,
-        progress_interval=v["experimental_watch_progress_notify_interval"],
-        bcrypt_cost=v["bcrypt_cost"],
+        progress_interval=flags["experimental_watch_progress_notify_interval"],
+        bcrypt_cost=flags["bcrypt_cost"],
         client_cert_auth=config.client_tls.client_auth,
-        strict_cert_auth=v["strict_cert_auth"],
-        strict_cert_auth_deferred=v["strict_cert_auth_deferred"],
+        strict_cert_auth=flags["strict_cert_auth"],
+        strict_cert_auth_deferred=flags["strict_cert_auth_deferred"],
     )
 
 

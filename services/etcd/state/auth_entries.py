@@ -85,23 +85,29 @@ def _role_get(context: AuthContext, request: rpc_pb2.AuthRoleGetRequest) -> byte
 
 
 AUTH_HANDLERS: dict[int, AuthHandler] = {
-    1000: AuthHandler(lambda o, r: o.auth.enable(r.v2_guests)),
-    1011: AuthHandler(lambda o, r: o.auth.disable()),
+    1000: AuthHandler(lambda context, request: context.auth.enable(request.v2_guests)),
+    1011: AuthHandler(lambda context, request: context.auth.disable()),
     1012: AuthHandler(_authenticate, admin=False),
     1013: AuthHandler(_status),
-    1100: AuthHandler(lambda o, r: o.auth.add_user(r)),
-    1101: AuthHandler(lambda o, r: o.auth.delete_user(r.name)),
+    1100: AuthHandler(lambda context, request: context.auth.add_user(request)),
+    1101: AuthHandler(lambda context, request: context.auth.delete_user(request.name)),
     1102: AuthHandler(_user_get, admin=False),
-    1103: AuthHandler(lambda o, r: o.auth.change_password(r)),
-    1104: AuthHandler(lambda o, r: o.auth.grant_role(r.user, r.role)),
-    1105: AuthHandler(lambda o, r: o.auth.revoke_role(r.name, r.role)),
-    1106: AuthHandler(lambda o, r: _names(user.name for user in o.auth.users)),
-    1107: AuthHandler(lambda o, r: _names(role.name for role in o.auth.roles)),
-    1200: AuthHandler(lambda o, r: o.auth.add_role(r.name)),
-    1201: AuthHandler(lambda o, r: o.auth.delete_role(r.role)),
+    1103: AuthHandler(lambda context, request: context.auth.change_password(request)),
+    1104: AuthHandler(lambda context, request: context.auth.grant_role(request.user, request.role)),
+    1105: AuthHandler(
+        lambda context, request: context.auth.revoke_role(request.name, request.role)
+    ),
+    1106: AuthHandler(lambda context, request: _names(user.name for user in context.auth.users)),
+    1107: AuthHandler(lambda context, request: _names(role.name for role in context.auth.roles)),
+    1200: AuthHandler(lambda context, request: context.auth.add_role(request.name)),
+    1201: AuthHandler(lambda context, request: context.auth.delete_role(request.role)),
     1202: AuthHandler(_role_get, admin=False),
-    1203: AuthHandler(lambda o, r: o.auth.grant_permission(r)),
-    1204: AuthHandler(lambda o, r: o.auth.revoke_permission(r.role, r.key, r.range_end)),
+    1203: AuthHandler(lambda context, request: context.auth.grant_permission(request)),
+    1204: AuthHandler(
+        lambda context, request: context.auth.revoke_permission(
+            request.role, request.key, request.range_end
+        )
+    ),
 }
 
 _FIELDS = internal_pb2.InternalRaftRequest.DESCRIPTOR.fields_by_number
@@ -114,4 +120,5 @@ def apply_auth_request(field_number: int, context: AuthContext, payload: bytes) 
         context.auth.check_admin(context.info)
     kind = _FIELDS[field_number].message_type
     assert kind is not None, "every request is a message"
-    return handler.action(context, GetMessageClass(kind).FromString(payload)) or b""
+    request = GetMessageClass(kind).FromString(payload)
+    return handler.action(context, request) or b""

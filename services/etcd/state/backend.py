@@ -5,8 +5,8 @@ with Raft, disk and peers, and tests use `rpc.testkit.SingleNode`. All methods a
 event loop and must not block.
 
 The hot paths (`propose`, `read_barrier`, `wait_applied`) take callbacks instead of being
-coroutines, because a task per write would cost more than the write itself. `results.settled` adapts
-a barrier callback to `await`.
+coroutines, because a task per write would cost more than the write itself.
+`results.wait_for_callback` adapts a barrier callback to `await`.
 """
 
 from __future__ import annotations

@@ -21,7 +21,14 @@ from services.etcd.mvcc.txn import WriteTxn
 from services.etcd.state.txn_request import Delete
 from services.etcd.state.wire import Put, add_record_fields, record_fields, varint_field
 
+# Protobuf encodings of the fields of RangeResponse, PutResponse and DeleteRangeResponse.
 MORE: Final = b"\x18\x01"
+_KVS_TAG: Final = b"\x12"
+_COUNT_FIELD: Final = 4
+_COUNT_IS_ONE: Final = b"\x20\x01"
+_PREV_KV_TAG: Final = b"\x12"
+_DELETED_FIELD: Final = 2
+_PREV_KVS_TAG: Final = b"\x1a"
 
 
 class Reader(Protocol):
@@ -51,19 +58,19 @@ def range_body(result: RangeResult, pause: Callable[[], None], header: bytes = b
         return header
     if result.count == len(result.records) == 1:
         record = result.records[0]
-        return b"".join((header, b"\x12", varint(len(record)), record, b"\x20\x01"))
+        return b"".join((header, _KVS_TAG, varint(len(record)), record, _COUNT_IS_ONE))
     parts = [header]
     if len(result.records) <= BATCH_SIZE:
-        add_record_fields(parts, b"\x12", result.records)
+        add_record_fields(parts, _KVS_TAG, result.records)
     else:
-        parts += [record_fields(b"\x12", batch) for batch in in_batches(result.records, pause)]
+        parts += [record_fields(_KVS_TAG, batch) for batch in in_batches(result.records, pause)]
     parts.append(range_ending(result))
     return b"".join(parts)
 
 
 def range_ending(result: RangeResult) -> bytes:
     """Serialise the fields of a RangeResponse that follow its records."""
-    return (MORE if result.more else b"") + varint_field(4, result.count)
+    return (MORE if result.more else b"") + varint_field(_COUNT_FIELD, result.count)
 
 
 def check_lease(store: Store, put: Put) -> None:
@@ -90,11 +97,11 @@ def apply_put(txn: WriteTxn, store: Store, put: Put) -> bytes:
         if put.ignore_lease:
             lease = 0 if old is None else lease_of(old)
     previous = txn.put(put.key, value, lease)
-    return record_fields(b"\x12", [previous]) if put.prev_kv and previous is not None else b""
+    return record_fields(_PREV_KV_TAG, [previous]) if put.prev_kv and previous is not None else b""
 
 
 def apply_delete(txn: WriteTxn, request: Delete) -> bytes:
     """Apply a DeleteRange request."""
     deleted = txn.delete_range(request.key, request.end)
-    body = varint_field(2, len(deleted))
-    return body + record_fields(b"\x1a", deleted) if request.prev_kv else body
+    body = varint_field(_DELETED_FIELD, len(deleted))
+    return body + record_fields(_PREV_KVS_TAG, deleted) if request.prev_kv else body

@@ -21,8 +21,11 @@ def new_lease_id(user: str) -> int:
 
 def granted_by_other(lease_id: int, user: str) -> bool:
     """Return whether `lease_id` comes from `new_lease_id` for another user."""
-    is_marked = lease_id & 0xFFFF == _digest("", lease_id >> 16)
-    return is_marked and lease_id != _lease_id(user, lease_id >> 32)
+    random_bits = lease_id >> 32
+    head = lease_id >> 16
+    last_part = lease_id & 0xFFFF
+    is_marked = last_part == _digest("", head)
+    return is_marked and lease_id != _lease_id(user, random_bits)
 
 
 def _lease_id(user: str, random_bits: int) -> int:

@@ -175,7 +175,8 @@ def cluster_version_of(text: str) -> str:
 
     Raises EtcdError (WRONG_DOWNGRADE_FORMAT) if `text` is not a version.
     """
-    parts = text.partition("+")[0].partition("-")[0].split(".")
+    numbers = text.partition("+")[0].partition("-")[0]  # 3.5.0-rc.1+build becomes 3.5.0
+    parts = numbers.split(".")
     if len(parts) not in (2, 3) or not all(part.isascii() and part.isdigit() for part in parts):
         raise EtcdError(ErrorCode.WRONG_DOWNGRADE_FORMAT)
     return f"{int(parts[0])}.{int(parts[1])}.0"

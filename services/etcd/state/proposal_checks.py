@@ -32,9 +32,9 @@ def check_proposal(
     if user is None or user.is_root or field_number not in _WRITES:
         return
     writable = machine.auth.keys(user.roles, WRITE)
-    protects_metadata = writable.overlaps(V2_PREFIX, V2_PREFIX_END) and not writable.covers(
-        b"/", b"0"
-    )
+    # A user who may write all keys under "/" may also change their metadata.
+    reaches_metadata = writable.overlaps(V2_PREFIX, V2_PREFIX_END)
+    protects_metadata = reaches_metadata and not writable.covers(b"/", b"0")
     is_txn = field_number == RequestField.TXN
     if not protects_metadata and not is_txn:
         return
@@ -77,8 +77,11 @@ def _flattened(txn: Txn) -> Iterator[Operation]:
 
 
 def _changes_metadata(machine: StateMachine, operation: Operation) -> bool:
+    """Return whether the operation puts a key of v2's metadata, or deletes one that exists."""
+    if isinstance(operation, Put):
+        return operation.key.startswith(V2_PREFIX)
     if not isinstance(operation, Delete):
-        return isinstance(operation, Put) and operation.key.startswith(V2_PREFIX)
+        return False
     begin, end = interval(operation.key, operation.end)
     begin = max(begin, V2_PREFIX)
     end = V2_PREFIX_END if end is None else min(end, V2_PREFIX_END)

@@ -29,8 +29,14 @@ _EOF = "unexpected EOF"
 _OVERFLOW = "proto: integer overflow"
 _NEGATIVE = "proto: negative length found during unmarshaling"
 
-_VARINT, _LENGTH, _END = 0, 2, 4
-"""Protobuf wire types."""
+# Protobuf wire types.
+_VARINT = 0
+_FIXED64 = 1
+_LENGTH = 2
+_START_GROUP = 3
+_END_GROUP = 4
+_FIXED32 = 5
+
 _INT64 = (1 << 63) - 1
 _MAX_DEPTH = 100
 """The nesting limit of the protobuf runtime."""
@@ -66,6 +72,7 @@ def _any_unknown(message: Message, raw: bytes) -> bool:
 
 
 def _any_unknown_inside(message: Message, raw: bytes) -> bool:
+    """Return whether the message has another size without its unknown fields, at any depth."""
     message.DiscardUnknownFields()
     return message.ByteSize() != len(raw)
 
@@ -114,13 +121,13 @@ def _canonical(
     fields = _fields(descriptor)
     pos = 0
     parts: list[bytes] = []
-    oneof_parts: dict[str, int] = {}
+    oneof_parts: dict[str, int] = {}  # each oneof's index in `parts`; only its last value is kept
     while pos < len(raw):
         start = pos
         tag, pos = _varint(raw, pos)
         number = _int32(tag >> 3)
         wire_type = tag & 7
-        if wire_type == _END:
+        if wire_type == _END_GROUP:
             _fail(f"proto: {descriptor.name}: wiretype end group for non-group")
         if number <= 0:
             _fail(f"proto: {descriptor.name}: illegal tag {number} (wire type {tag})")
@@ -167,22 +174,22 @@ def _skip_unknown(raw: bytes, pos: int) -> int:
     depth = 0
     while pos < len(raw):
         tag, pos = _varint(raw, pos)
-        match tag & 7:
-            case 0:
-                _, pos = _varint(raw, pos)
-            case 1:
-                pos += 8
-            case 2:
-                size, pos = _length(raw, pos, bounded=False)
-                pos += size
-            case 3:
-                depth += 1
-            case 4:
-                depth -= 1  # never negative: an unknown field cannot start with END_GROUP
-            case 5:
-                pos += 4
-            case wire_type:
-                _fail(f"proto: illegal wireType {wire_type}")
+        wire_type = tag & 7
+        if wire_type == _VARINT:
+            _, pos = _varint(raw, pos)
+        elif wire_type == _FIXED64:
+            pos += 8
+        elif wire_type == _LENGTH:
+            size, pos = _length(raw, pos, bounded=False)
+            pos += size
+        elif wire_type == _START_GROUP:
+            depth += 1
+        elif wire_type == _END_GROUP:
+            depth -= 1  # never negative: an unknown field cannot start with END_GROUP
+        elif wire_type == _FIXED32:
+            pos += 4
+        else:
+            _fail(f"proto: illegal wireType {wire_type}")
         if not depth:
             break
     if depth or pos > len(raw):
@@ -210,7 +217,7 @@ def _varint(raw: bytes, pos: int) -> tuple[int, int]:
         pos += 1
         value |= (byte & 127) << shift
         if byte < 128:
-            return value & (1 << 64) - 1, pos
+            return value & ((1 << 64) - 1), pos
     raise DecodeError(_OVERFLOW)
 
 

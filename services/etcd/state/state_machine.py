@@ -145,18 +145,18 @@ class StateMachine:
             entry = read_entry(data)
         except (DecodeError, ValueError) as error:
             raise StateMachineError(f"cannot parse entry {index}: {error}") from error
-        handled = self.applied_counts
+        counts = self.applied_counts
         try:
             body = self._apply(entry)
         except (EtcdError, MvccError) as error:
             error_code = (
                 error.error_code if isinstance(error, EtcdError) else _MVCC_ERRORS[type(error)]
             )
-            failed = entry.field_number, False
-            handled[failed] = handled.get(failed, 0) + 1
+            failure_key = entry.field_number, False
+            counts[failure_key] = counts.get(failure_key, 0) + 1
             return Result(entry.request_id, self.store.revision, b"", error_code)
-        done = entry.field_number, True
-        handled[done] = handled.get(done, 0) + 1
+        success_key = entry.field_number, True
+        counts[success_key] = counts.get(success_key, 0) + 1
         return Result(entry.request_id, self.store.revision, body)
 
     def skip(self, index: int, term: int) -> None:
@@ -227,7 +227,8 @@ class StateMachine:
 
     def _range(self, info: AuthInfo, payload: bytes) -> bytes:
         self._reject_if_corrupt()
-        return self.range(info, read_range(payload))[1]
+        _, body = self.range(info, read_range(payload))
+        return body
 
     def _delete_range(self, info: AuthInfo, payload: bytes) -> bytes:
         request = rpc_pb2.DeleteRangeRequest.FromString(payload)
@@ -253,7 +254,7 @@ class StateMachine:
         if self.auth.enabled:
             check_permission(self.auth, info, request)
         self._reject_if_corrupt()
-        if self.alarms.growth_error is not None and max_growth(request, 1):
+        if self.alarms.growth_error is not None and max_growth(request, overhead=1) > 0:
             raise EtcdError(self.alarms.growth_error)
         plan = Plan(self.store, request)
         plan.check(self.store)
@@ -365,7 +366,8 @@ class StateMachine:
     def load_auth(self, state: snapshot_pb2.AuthState) -> None:
         """Replace the users and roles with those of a snapshot."""
         loaded = AuthStore.load(state)
-        for before in self.auth.users:  # The snapshot replaces the entries that would do this.
+        # Invalidate the tokens that the entries which the snapshot replaces would have invalidated.
+        for before in self.auth.users:
             after = loaded.user(before.name)
             if after is None or after.password != before.password or not loaded.enabled:
                 self.tokens.invalidate(before.name)

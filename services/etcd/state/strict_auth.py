@@ -48,7 +48,10 @@ class StrictAuth:
         return user is not None and user.is_root
 
     def admits(self, peer: Peer) -> bool:
-        """Return whether the client gets in. Without authentication, nothing would limit a user."""
+        """Return whether the client is a known user.
+
+        While authentication is off, nothing would limit a user, so only `is_root` admits a client.
+        """
         auth = self._machine.auth
         return auth.user(peer.common_name) is not None if auth.enabled else self.is_root(peer)
 
@@ -61,9 +64,10 @@ class StrictAuth:
 
     def new_lease_id(self, peer: Peer) -> int:
         """Return an unused ID for a lease that the client grants."""
-        while (lease := new_lease_id(peer.common_name)) in self._machine.store.lessor:
-            continue
-        return lease
+        while True:
+            lease = new_lease_id(peer.common_name)
+            if lease not in self._machine.store.lessor:
+                return lease
 
     def may_use_lease(self, name: str, lease: int) -> bool:
         """Return whether a user may renew or revoke a lease, or attach a key to it."""
@@ -83,11 +87,16 @@ class StrictAuth:
     def _covers_lease(self, name: str, kind: int, lease: int, keys: Collection[bytes]) -> bool:
         auth = self._machine.auth
         user = auth.user(name)
-        if user is None or user.is_root or not auth.enabled:
-            return user is not None or not auth.enabled
+        if not auth.enabled:
+            return True
+        if user is None:
+            return False
+        if user.is_root:
+            return True
         if not keys:
             return not granted_by_other(lease, name)
-        return all(map(auth.keys(user.roles, kind).covers, keys))
+        permitted = auth.keys(user.roles, kind)
+        return all(map(permitted.covers, keys))
 
     # --- open calls
 
@@ -107,7 +116,8 @@ class StrictAuth:
                 del self._rechecks[name]
 
     def _restricted(self, names: Collection[str] | None) -> None:
-        for name in list(self._rechecks) if names is None else names:
+        affected = list(self._rechecks) if names is None else names
+        for name in affected:
             for recheck in list(self._rechecks.get(name, ())):
                 recheck()
 

@@ -12,4 +12,6 @@ _PINNED_POLL_S = 0.01
 async def free_compacted(store: Store) -> None:
     """Sweep between other requests. A snapshot or a hash keeps its versions until it is done."""
     while store.sweeping:
-        await asyncio.sleep(0 if store.sweep() or not store.sweeping else _PINNED_POLL_S)
+        can_continue = store.sweep()
+        is_pinned = not can_continue and store.sweeping
+        await asyncio.sleep(_PINNED_POLL_S if is_pinned else 0)

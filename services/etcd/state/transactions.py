@@ -42,7 +42,15 @@ from services.etcd.state.wire import (
     inner_header,
 )
 
+# The fields of TxnResponse. The first is encoded, with the value true.
 _SUCCEEDED: Final = b"\x10\x01"
+_RESPONSES: Final = 3
+
+# The field numbers of ResponseOp.
+_RANGE_RESPONSE: Final = 1
+_PUT_RESPONSE: Final = 2
+_DELETE_RESPONSE: Final = 3
+_TXN_RESPONSE: Final = 4
 
 # The values of `Compare.CompareResult`.
 _EQUAL: Final = 0
@@ -128,7 +136,7 @@ def _holds_for(record: bytes | None, comparison: Comparison) -> bool:
         return difference < 0
     if result == _NOT_EQUAL:
         return difference != 0
-    return True
+    return True  # an unknown operator
 
 
 def _number(record: bytes | None, target: int) -> int:
@@ -145,6 +153,7 @@ def _number(record: bytes | None, target: int) -> int:
 
 
 def _sign(left: bytes, right: bytes) -> int:
+    """Return -1, 0 or 1 if `left` is less than, equal to or greater than `right`."""
     return (left > right) - (left < right)
 
 
@@ -193,7 +202,7 @@ class Plan:
     def _body(self, responses: list[bytes]) -> bytes:
         """Serialise the TxnResponse without its header."""
         start = _SUCCEEDED if self.succeeded else b""
-        return start + b"".join([delimited(3, response) for response in responses])
+        return start + b"".join([delimited(_RESPONSES, response) for response in responses])
 
 
 _Step: TypeAlias = Put | Range | Delete | Plan
@@ -214,21 +223,23 @@ def _check_range(store: Store, revision: int) -> None:
 
 def _inner(body: bytes) -> bytes:
     """Serialise the ResponseOp of a nested transaction, which has an empty header."""
-    return delimited(4, delimited(1, b"") + body)
+    return delimited(_TXN_RESPONSE, delimited(1, b"") + body)
 
 
 def _range_in(reader: Reader, store: Store, request: Range) -> bytes:
     result = read(reader, request.query)
-    return delimited(1, inner_header(result.revision) + range_body(result, store.keyspace.pause))
+    return delimited(
+        _RANGE_RESPONSE, inner_header(result.revision) + range_body(result, store.keyspace.pause)
+    )
 
 
 def _apply_step(txn: WriteTxn, store: Store, step: _Step) -> bytes:
     if isinstance(step, Put):
         body = apply_put(txn, store, step)
-        return delimited(2, inner_header(txn.main) + body)
+        return delimited(_PUT_RESPONSE, inner_header(txn.main) + body)
     if isinstance(step, Range):
         return _range_in(txn, store, step)
     if isinstance(step, Plan):
         return _inner(step.write(txn, store))
     body = apply_delete(txn, step)
-    return delimited(3, inner_header(txn.revision) + body)
+    return delimited(_DELETE_RESPONSE, inner_header(txn.revision) + body)

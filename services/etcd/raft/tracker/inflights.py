@@ -21,6 +21,7 @@ class Inflights:
         self._max_bytes = max_bytes
         self._bytes = 0
         self._window: deque[tuple[int, int]] = deque()
+        """The index of the last entry and the payload bytes of each message, oldest first."""
 
     def add(self, index: int, size: int) -> None:
         """Record a message whose last entry is `index`. Indexes must not decrease.
@@ -40,7 +41,9 @@ class Inflights:
 
     def full(self) -> bool:
         """Return whether the window is full, so that no more entries may be sent."""
-        return len(self._window) >= self._size or 0 < self._max_bytes <= self._bytes
+        if len(self._window) >= self._size:
+            return True
+        return self._max_bytes > 0 and self._bytes >= self._max_bytes
 
     def reset(self) -> None:
         """Free all messages."""
