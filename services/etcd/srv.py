@@ -38,10 +38,11 @@ def find_records(domain: str, service: str, suffix: str = "") -> tuple[Record, .
 
     found: list[Record] = []
     causes: list[str] = []
+    dashed_suffix = f"-{suffix}" if suffix else ""
     for scheme, kind in (("https", f"{service}-ssl"), ("http", service)):
-        name = f"_{kind}{'-' if suffix else ''}{suffix}._tcp.{domain.rstrip('.')}"
+        name = f"_{kind}{dashed_suffix}._tcp.{domain.rstrip('.')}"
         try:
-            records = resolve(f"{name}.", "SRV")
+            answers = resolve(f"{name}.", "SRV")
         except (NXDOMAIN, NoAnswer):
             causes.append(f"no record for {name}")
             continue
@@ -49,7 +50,7 @@ def find_records(domain: str, service: str, suffix: str = "") -> tuple[Record, .
             reason = "the query timed out" if isinstance(error, Timeout) else str(error)
             causes.append(f"{name}: {reason}")
             continue
-        for record in sorted(records, key=lambda each: (each.priority, -each.weight, each.target)):
+        for record in sorted(answers, key=lambda srv: (srv.priority, -srv.weight, srv.target)):
             host = record.target.to_text(omit_final_dot=True)
             if host != ".":  # the target "." means that the service is not available
                 url = f"{scheme}://{host}:{record.port}"

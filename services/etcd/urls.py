@@ -14,7 +14,9 @@ from dataclasses import dataclass
 _UNIX = re.compile(r"(unixs?):(?://)?([^?#]*)", re.IGNORECASE)
 _HTTP = re.compile(r"(https?):(?://([^/?#]*))?([^?#]*)", re.IGNORECASE)
 _HOST_PORT = re.compile(r"(\[[^\[\]\s%]*(?:%25[^\[\]\s]+)?\]|[^\[\]:%\s\\^`{|}]*):([0-9]*)")
+"""Matches `host:2379`, `[::1]:2379`, and with a zone `[fe80::1%25eth0]:2379`."""
 _AUTHORITY = re.compile(r"[^:]*:(?://)?(?:[^/?#]*@)?([^/?#]*).*")
+"""Its group is the `host:port` of a URL with any scheme."""
 _CONTROL = re.compile(r"[\0-\x1f\x7f]")
 _MAX_PORT = 65535
 
@@ -42,18 +44,21 @@ def parse_url(text: str) -> tuple[str, Address]:
         raise ValueError(f"URL contains a control character: {url!r}")
     if unix := _UNIX.fullmatch(url):
         scheme = unix[1].lower()
-        return scheme + url[len(scheme) :], Address("", 0, scheme == "unixs", unix[2])
+        return scheme + url[len(scheme) :], Address("", 0, tls=scheme == "unixs", path=unix[2])
     parts = _HTTP.match(url)
     if parts is None:
         raise ValueError(f"URL scheme must be http, https, unix, or unixs: {url}")
-    host_port = _HOST_PORT.fullmatch((parts[2] or "").rpartition("@")[2])
+    scheme, authority, path = parts.groups("")
+    without_login = authority.rpartition("@")[2]
+    host_port = _HOST_PORT.fullmatch(without_login)
     if host_port is None:
         raise ValueError(f'URL address does not have the form "host:port": {url}')
-    if parts[3]:
+    if path:
         raise ValueError(f"URL must not contain a path: {url}")
-    scheme = parts[1].lower()
+    scheme = scheme.lower()
     host = host_port[1].strip("[]").replace("%25", "%")
-    return scheme + url[len(scheme) :], Address(host, int(host_port[2] or 0), scheme == "https")
+    port = int(host_port[2] or 0)
+    return scheme + url[len(scheme) :], Address(host, port, tls=scheme == "https")
 
 
 def parse_urls(texts: Iterable[str]) -> tuple[str, ...]:

@@ -41,21 +41,21 @@ def add_rule(request: Request) -> Response:
         return _report()
     if not prefix:
         raise Invalid("archives carry no signatures", "use --archives with --unsigned")
-    changed = _add_keys(prefix, _decode(fields["Key"]), fields.get("Lookaside", ""))
-    return _report(_stored_images_warning() if changed else [])
+    is_first_key = _add_keys(prefix, _decode(fields["Key"]), fields.get("Lookaside", ""))
+    return _report(_stored_images_warning() if is_first_key else [])
 
 
-def _add_keys(prefix: str, found: list[keys.Key], lookaside: str) -> bool:
+def _add_keys(prefix: str, new_keys: list[keys.Key], lookaside: str) -> bool:
     """Trust keys, and return whether the prefix had none before."""
-    if lookaside and found[0].kind != "gpg":
+    if lookaside and new_keys[0].kind != "gpg":
         raise Invalid("--lookaside is for GPG keys only", "sigstore signatures are in the registry")
     if lookaside and not _LOOKASIDE.fullmatch(lookaside):
         raise Invalid(f"{lookaside!r} is not an https://, http:// or file:/// URL")
-    with store.change(ROOT, found, {prefix: lookaside.rstrip("/")}) as rules:
+    with store.change(ROOT, new_keys, {prefix: lookaside.rstrip("/")}) as rules:
         is_new = prefix not in policy.ours(rules)
-        for key in found:
+        for key in new_keys:
             policy.add_key(rules, prefix, key.kind, key.fingerprint)
-        if found[0].kind == "sigstore" and "keyPaths" in policy.ours(rules)[prefix]:
+        if new_keys[0].kind == "sigstore" and "keyPaths" in policy.ours(rules)[prefix]:
             _require_several_sigstore_keys(prefix)
     return is_new
 
@@ -88,7 +88,8 @@ def _decode(text: str) -> list[keys.Key]:
 def _require_several_sigstore_keys(prefix: str) -> None:
     """An older podman would take the whole policy for invalid, and refuse every image."""
     version = podman.run("--version").text.split()[-1]
-    if tuple(map(int, re.findall(r"\d+", version)[:2])) < _SEVERAL_SIGSTORE_KEYS_SINCE:
+    major_minor = tuple(map(int, re.findall(r"\d+", version)[:2]))
+    if major_minor < _SEVERAL_SIGSTORE_KEYS_SINCE:
         raise Conflict(
             f"podman {version} accepts only one sigstore key for a prefix",
             "remove the old key first",
@@ -103,9 +104,10 @@ def _stored_images_warning() -> list[str]:
     except proc.ProgramError as error:
         return [f"cannot list the stored images, which podman does not verify: {error.message}"]
     rules = image_policy.read(ROOT)
+    all_names = {name for image in images for name in image.get("Names") or []}
     stored = sorted(
         name
-        for name in {name for image in images for name in image.get("Names") or []}
+        for name in all_names
         if not name.startswith("localhost/")
         and not image_policy.accepts_anything(policy.for_image(rules, name))
     )
@@ -120,9 +122,13 @@ def _stored_images_warning() -> list[str]:
 
 def _report(warnings: list[str] | None = None) -> Response:
     rules = store.rules(ROOT)
-    found = [*(warnings or []), *_missing_lookasides(rules), *image_policy.engine_warnings(ROOT)]
+    all_warnings = [
+        *(warnings or []),
+        *_missing_lookasides(rules),
+        *image_policy.engine_warnings(ROOT),
+    ]
     enforced = image_policy.is_set(image_policy.read(ROOT))
-    return Response({"Enforced": enforced, "Rules": rules, "Warnings": found})
+    return Response({"Enforced": enforced, "Rules": rules, "Warnings": all_warnings})
 
 
 def _missing_lookasides(rules: list[dict[str, Any]]) -> list[str]:

@@ -38,28 +38,30 @@ def change(
         yield new
         prefixes = policy.ours(new)
         kinds = {prefix: policy.KINDS[rule["type"]] for prefix, rule in prefixes.items()}
-        locations = registries.render(
+        urls = lookasides or {}
+        registries_yaml = registries.render(
             registries.read(root),
-            [prefix for prefix, kind in kinds.items() if kind == "sigstore"],
-            {p: (lookasides or {}).get(p, "") for p, kind in kinds.items() if kind == "gpg"},
+            sigstore=[prefix for prefix, kind in kinds.items() if kind == "sigstore"],
+            gpg={prefix: urls.get(prefix, "") for prefix, kind in kinds.items() if kind == "gpg"},
         )
-        before = root / _BEFORE
+        before_file = root / _BEFORE
+        # The first key makes the default `reject`, and the removal of the last key undoes that.
         if prefixes and not policy.ours(old) and image_policy.accepts_anything(old["default"]):
-            _write(before, _encode(old))
+            _write(before_file, _encode(old))
             policy.close(new)
-        elif not prefixes and before.exists():
-            policy.reopen(new, json.loads(before.read_bytes()))
+        elif not prefixes and before_file.exists():
+            policy.reopen(new, json.loads(before_file.read_bytes()))
         for key in keys:
             _write(root / policy.key_path(key.kind, key.fingerprint).lstrip("/"), key.data)
-        locations_file = root / registries.DIRECTORY / registries.OUR_FILE
-        if locations:
-            _write(locations_file, locations.encode())
+        registries_file = root / registries.DIRECTORY / registries.OUR_FILE
+        if registries_yaml:
+            _write(registries_file, registries_yaml.encode())
         if new != old:
             _write((root / image_policy.PATH).resolve(), _encode(new))
-        if not locations:
-            locations_file.unlink(missing_ok=True)
+        if not registries_yaml:
+            registries_file.unlink(missing_ok=True)
         if not prefixes:
-            before.unlink(missing_ok=True)
+            before_file.unlink(missing_ok=True)
         for path in _key_paths(old) - _key_paths(new):
             if policy.is_ours({"keyPath": path}):
                 (root / path.lstrip("/")).unlink(missing_ok=True)
@@ -81,13 +83,15 @@ def rules(root: Path) -> list[dict[str, Any]]:
             paths = policy.key_paths(requirement)
             if policy.is_ours(requirement):
                 listed += [{**rule, "Key": path, "Fingerprint": Path(path).stem} for path in paths]
+            elif paths:
+                listed += [{**rule, "Key": path} for path in paths]
             else:
-                listed += [{**rule, "Key": path} for path in paths] or [rule]
+                listed.append(rule)
     return listed
 
 
 def _key_paths(rules: Policy) -> set[str]:
-    requirements = (item for _, _, found in image_policy.scopes(rules) for item in found)
+    requirements = (item for _, _, of_scope in image_policy.scopes(rules) for item in of_scope)
     return {path for requirement in requirements for path in policy.key_paths(requirement)}
 
 

@@ -2,6 +2,8 @@
 
 No value of the container's variables appears in the file. Most are in its `--env-file`. That format
 cannot have a line break, so a variable with one is passed as a podman secret.
+
+The functions use this file's variables, and `$id`, `$ports` and `$run`, which that script sets.
 """
 
 from __future__ import annotations
@@ -34,8 +36,13 @@ def variable_path(name: str) -> PurePosixPath:
 
 def image_in(text: str) -> tuple[str, str]:
     """Return the name and the ID of the image that a file runs. They may be empty."""
-    name, image_id = (re.search(f"^{key}='?([^'\n]*)", text, re.M) for key in ("image", "image_id"))
-    return name[1] if name else "", image_id[1] if image_id else ""
+    return _variable_in(text, "image"), _variable_in(text, "image_id")
+
+
+def _variable_in(text: str, name: str) -> str:
+    """Return the value from a line `NAME=VALUE` or `NAME='VALUE'`, or "" if there is none."""
+    match = re.search(f"^{name}='?([^'\n]*)", text, re.M)
+    return match[1] if match else ""
 
 
 def text(container: Container, variables: Variables | None = None) -> str:
@@ -44,7 +51,7 @@ def text(container: Container, variables: Variables | None = None) -> str:
     command = container.settings.command
     settings = repr((arguments, container.image_id, command)).encode()
     files = (variable_path(container.name), *(secret.file for secret in podman_secrets))
-    values = {
+    shell_variables = {
         "container": container.podman_name,
         "image": container.image,
         "image_id": container.image_id,
@@ -60,14 +67,11 @@ def text(container: Container, variables: Variables | None = None) -> str:
     arguments += link.podman_arguments(container.links)
     words = [*map(shlex.quote, arguments), "$ports", "$image", *map(shlex.quote, command)]
     create = "podman create " + " \\\n        ".join(words)
-    hooks = shlex.join(link.hook_options(container.links))
+    hook_options = shlex.join(link.hook_options(container.links))
     functions: dict[str, Iterable[str]] = {
         "create_secrets": secrets.commands(podman_secrets),
-        "podman_create": [
-            *_network_creations(container),
-            create,
-        ],
-        "podman_start": [f"podman start {hooks} $id"],
+        "podman_create": [*_network_creations(container), create],
+        "podman_start": [f"podman start {hook_options} $id"],
         "dns_ports": _dns_port_commands(_dns_ports(container)),
         "check_data": _data_check(container),
         "before_start": [
@@ -76,13 +80,11 @@ def text(container: Container, variables: Variables | None = None) -> str:
         ],
         "after_start": _after_start(container),
         "attach_links": _attach_links(container),
-        "probe": [shlex.join(("podman", *options.probe(container)))]
-        if container.has_health_command
-        else [],
+        "probe": _probe(container),
     }
-    lines = [f"{name}={shlex.quote(value)}\n" for name, value in values.items()]
+    lines = [f"{name}={shlex.quote(value)}\n" for name, value in shell_variables.items()]
     for name, body in functions.items():
-        commands = list(body) or [":"]
+        commands = list(body) or [":"]  # A shell function cannot be empty.
         lines += [f"{name}() {{\n", *(f"    {line}\n" for line in commands), "}\n"]
     return syntax.header(container.name) + "".join(lines)
 
@@ -109,6 +111,11 @@ def _options(container: Container) -> Iterator[str]:
     yield from options.process(container)
 
 
+def _probe(container: Container) -> Iterator[str]:
+    if container.has_health_command:
+        yield shlex.join(("podman", *options.probe(container)))
+
+
 def _network_creations(container: Container) -> Iterator[str]:
     for network in container.settings.networks:
         creation, *_ = networks.commands(network, container.attachment(network.name))
@@ -129,20 +136,14 @@ def _data_check(container: Container) -> Iterator[str]:
     has started. The container still starts if gear crashes, or the OS has none.
     """
     if mounts := service.guarded_mounts(container):
-        words = (
-            *(*gear_command(), "check-data", container.name, container.image),
-            *(
-                f"--volume={mount.source}:{mount.path}{':ro' if mount.read_only else ''}"
-                for mount in mounts
-            ),
-            *(f"--declared={path}" for path in container.image_volumes),
-            *(f"--allowed={allowance}" for allowance in container.shared_sources),
-            *(
-                f"--place={source}:{place}"
-                for source, place in container.data_places
-                if source != place
-            ),
-        )
+        words = [*gear_command(), "check-data", container.name, container.image]
+        for mount in mounts:
+            words.append(f"--volume={mount.source}:{mount.path}{':ro' if mount.read_only else ''}")
+        words += (f"--declared={path}" for path in container.image_volumes)
+        words += (f"--allowed={allowance}" for allowance in container.shared_sources)
+        for source, place in container.data_places:
+            if source != place:
+                words.append(f"--place={source}:{place}")
         yield shlex.join(words)
         yield f"[ $? != {REFUSED_STATUS} ]"
 

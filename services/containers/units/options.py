@@ -24,9 +24,8 @@ def storage(container: Container) -> Iterator[str]:
         # With idmap, files have the same owners on disk as inside, with or without isolation.
         mapped = container.isolate and mount.source not in container.unmapped_sources
         options = ("ro" if mount.read_only else "rw") + (",idmap" if mapped else "")
-        for path, _, option in (
-            option.partition(":") for option in container.settings.mount_options
-        ):
+        for mount_option in container.settings.mount_options:
+            path, _, option = mount_option.partition(":")
             if path == mount.path:
                 options += f",{option}"
         yield f"--volume={container.place_of(mount.source)}:{mount.path}:{options}"
@@ -78,9 +77,9 @@ def process(container: Container) -> Iterator[str]:
         "shm-size": settings.shared_memory,
         "stop-signal": settings.stop_signal,
         # Runtimes such as the JVM read the limits of their own cgroup, and not of its parents.
-        "memory": container.has_controllers and settings.memory,
-        "cpus": container.has_controllers and settings.cpus,
-        "security-opt": settings.no_new_privileges and "no-new-privileges",
+        "memory": settings.memory if container.has_controllers else 0,
+        "cpus": settings.cpus if container.has_controllers else 0,
+        "security-opt": "no-new-privileges" if settings.no_new_privileges else "",
     }
     yield from (f"--{name}={value}" for name, value in values.items() if value)
     switches = {

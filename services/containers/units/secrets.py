@@ -36,21 +36,29 @@ class PodmanSecret(NamedTuple):
 
 
 def of(container: Container, variables: Variables) -> list[PodmanSecret]:
-    uses = [
-        (it.data, f"type=mount,target={it.path},mode={it.mode:04o},uid={it.uid},gid={it.gid}")
-        for it in container.settings.secrets
+    data_and_uses = [
+        (
+            secret.data,
+            f"type=mount,target={secret.path},mode={secret.mode:04o},uid={secret.uid},gid={secret.gid}",
+        )
+        for secret in container.settings.secrets
     ]
-    uses += [
+    data_and_uses += [
         (value.encode(), f"type=env,target={name}")
         for name, value in sorted(variables.items())
         if is_multiline(value)
     ]
-    if not uses:
+    if not data_and_uses:
         return []
-    start = prefix(container.name)
+    name_prefix = prefix(container.name)
     return [
-        PodmanSecret(f"{start}{n}", paths.VARIABLE_FILES / f"{container.name}.secret{n}", *use)
-        for n, use in enumerate(uses)
+        PodmanSecret(
+            name=f"{name_prefix}{number}",
+            file=paths.VARIABLE_FILES / f"{container.name}.secret{number}",
+            data=data,
+            use=use,
+        )
+        for number, (data, use) in enumerate(data_and_uses)
     ]
 
 

@@ -47,9 +47,11 @@ def command_word(text: str) -> str:
         # Quadlet ends a command at an empty word, and systemd at a semicolon that Quadlet has
         # unquoted. systemd replaces this variable, which is never set, with nothing.
         return text + "${GEAR_NOTHING}"
-    return re.sub(r"[\x00-\x1f\x7f]", lambda it: f"\\x{ord(it[0]):02x}", argument(text))
+    return re.sub(r"[\x00-\x1f\x7f]", lambda match: f"\\x{ord(match[0]):02x}", argument(text))
 
 
 def podman_variables(variables: Variables) -> str:
     """Return a file for `podman run --env-file`, without the values that have line breaks."""
-    return "".join(f"{name}={it}\n" for name, it in variables.items() if not is_multiline(it))
+    return "".join(
+        f"{name}={value}\n" for name, value in variables.items() if not is_multiline(value)
+    )

@@ -102,13 +102,13 @@ class JwtTokens:
         except jwt.InvalidTokenError:
             return None
         username = claims.get("username")
-        signed_at = claims.get("revision")
+        signed_revision = claims.get("revision")
         expires = claims.get("exp", float("inf"))
-        if not isinstance(username, str) or not isinstance(signed_at, int | float):
+        if not isinstance(username, str) or not isinstance(signed_revision, int | float):
             return None
         if not isinstance(expires, int | float) or expires <= self._wall_clock():
             return None
-        return AuthInfo(username, int(signed_at))
+        return AuthInfo(username, int(signed_revision))
 
     def index(self, token: str) -> int:
         return 0

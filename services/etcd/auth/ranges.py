@@ -32,22 +32,22 @@ class KeySet:
 
     def _append(self, begin: bytes, end: bytes | None) -> None:
         if self._begins:
-            last = self._ends[-1]
-            if last is None:
+            last_end = self._ends[-1]
+            if last_end is None:
                 return
-            if begin <= last:
-                self._ends[-1] = end if end is None or end > last else last
+            if begin <= last_end:
+                self._ends[-1] = end if end is None or end > last_end else last_end
                 return
         self._begins.append(begin)
         self._ends.append(end)
 
     def overlaps(self, begin: bytes, end: bytes) -> bool:
         """Return whether the set contains any key in `[begin, end)`."""
-        at = bisect_left(self._begins, end) - 1
-        if at < 0:
+        index = bisect_left(self._begins, end) - 1
+        if index < 0:
             return False
-        limit = self._ends[at]
-        return limit is None or begin < limit
+        stored_end = self._ends[index]
+        return stored_end is None or begin < stored_end
 
     def covers(self, key: bytes, range_end: bytes = b"") -> bool:
         """Return whether the set contains every key in the requested range.
@@ -55,10 +55,10 @@ class KeySet:
         An empty range, whose end is not greater than its start, is covered if its start is covered.
         """
         begin, end = interval(key, range_end)
-        at = bisect_right(self._begins, begin) - 1
-        if at < 0:
+        index = bisect_right(self._begins, begin) - 1
+        if index < 0:
             return False
-        limit = self._ends[at]
-        if limit is None:
+        stored_end = self._ends[index]
+        if stored_end is None:
             return True
-        return begin < limit and end is not None and end <= limit
+        return begin < stored_end and end is not None and end <= stored_end

@@ -59,7 +59,8 @@ class AuthStore:
     def disable(self) -> None:
         """Disable authentication and invalidate all tokens."""
         if self.enabled:
-            self.enabled = self.v2_guests = False
+            self.enabled = False
+            self.v2_guests = False
             self._changed()
             self.on_invalidate(None)
             self.on_restricted(None)
@@ -90,7 +91,7 @@ class AuthStore:
         """Delete a user and invalidate the user's tokens."""
         if self.enabled and name == ROOT:
             raise EtcdError(ErrorCode.INVALID_AUTH_MGMT)
-        self.get_user(name)
+        self.get_user(name)  # Raises if the user does not exist.
         del self._users[name]
         self._changed()
         self.on_invalidate(name)
@@ -156,7 +157,7 @@ class AuthStore:
         """Delete a role and revoke it from all users."""
         if self.enabled and name == ROOT:
             raise EtcdError(ErrorCode.INVALID_AUTH_MGMT)
-        self.get_role(name)
+        self.get_role(name)  # Raises if the role does not exist.
         del self._roles[name]
         holders = self._holders(name)
         for user in map(self.get_user, holders):
@@ -180,7 +181,8 @@ class AuthStore:
             raise EtcdError(ErrorCode.INVALID_AUTH_MGMT)
         role = self.get_role(request.name)
         by_range = {(p.key, p.range_end): p for p in role.permissions}
-        replaces = by_range.get((permission.key, permission.range_end), permission) != permission
+        previous = by_range.get((permission.key, permission.range_end))
+        replaces = previous is not None and previous != permission
         by_range[permission.key, permission.range_end] = permission
         permissions = tuple(sorted(by_range.values(), key=lambda p: p.key))
         self._roles[role.name] = replace(role, permissions=permissions)
@@ -200,8 +202,9 @@ class AuthStore:
 
     def _role_changed(self, role: str, restricted: Collection[str]) -> None:
         self._changed()
-        for cached in [cached for cached in self._key_set_cache if role in cached[0]]:
-            del self._key_set_cache[cached]
+        outdated = [(roles, kind) for roles, kind in self._key_set_cache if role in roles]
+        for cache_key in outdated:
+            del self._key_set_cache[cache_key]
         self.on_restricted(restricted)
 
     def _changed(self) -> None:
@@ -269,9 +272,10 @@ class AuthStore:
                 if name in self._roles
                 for permission in self._roles[name].permissions
             )
-            cached = self._key_set_cache[roles, kind] = KeySet(
+            cached = KeySet(
                 interval(p.key, p.range_end) for p in granted if p.kind in (kind, READWRITE)
             )
+            self._key_set_cache[roles, kind] = cached
         return cached
 
     # --- snapshots

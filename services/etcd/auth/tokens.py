@@ -69,11 +69,13 @@ class SimpleTokens:
 
     def info(self, token: str, revision: int, now: float) -> AuthInfo | None:
         self._expire(now)
-        found = self._users.pop(token, None)
-        if found is None:
+        # Removing the token and inserting it again keeps the dict in order of expiry.
+        entry = self._users.pop(token, None)
+        if entry is None:
             return None
-        self._users[token] = found[0], now + self._ttl
-        return AuthInfo(found[0], revision)
+        username, _ = entry
+        self._users[token] = username, now + self._ttl
+        return AuthInfo(username, revision)
 
     def index(self, token: str) -> int:
         number = token.partition(".")[2]
@@ -90,7 +92,8 @@ class SimpleTokens:
     def _expire(self, now: float) -> None:
         while self._users:
             token = next(iter(self._users))
-            if self._users[token][1] > now:
+            _, expires_at = self._users[token]
+            if expires_at > now:
                 return
             del self._users[token]
 

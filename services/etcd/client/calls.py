@@ -69,9 +69,11 @@ class Calls:
         until = self._deadline(timeout)
         # A leaderless member would block until the deadline. Make it fail fast if we can fail over.
         require_leader = not endpoint and not self._links.alone and needs_leader(method, request)
-        renewals = attempt = 0
+        renewals = 0
+        attempt = 0
         while True:
             link = await self._link(endpoint, until)
+            # A failed login can always be repeated, because the request has not been sent yet.
             effect = Effect.REPEATABLE
             try:
                 metadata = await self._metadata(link, until)
@@ -82,7 +84,8 @@ class Calls:
             except grpc.aio.AioRpcError as error:
                 status = error.code()
                 text = error.details() or ""
-            verdict = retry.judge(effect, status, text, bool(endpoint) or self._links.alone)
+            is_only_endpoint = bool(endpoint) or self._links.alone
+            verdict = retry.judge(effect, status, text, is_only_endpoint)
             if verdict is Verdict.RENEW_TOKEN:
                 renewals += 1
                 # A client that authenticates by certificate has no token to renew. The server looks

@@ -38,8 +38,8 @@ async def trust(
             None, _fetch_server_certificate, endpoint, tls, dial_timeout
         )
         return grpc.ssl_channel_credentials(server_pem, key, certificate), name
-    system = ssl.get_default_verify_paths().cafile
-    root = _read(tls.ca) or (Path(system).read_bytes() if system else None)
+    system_ca_file = ssl.get_default_verify_paths().cafile
+    root = _read(tls.ca) or (Path(system_ca_file).read_bytes() if system_ca_file else None)
     return grpc.ssl_channel_credentials(root, key, certificate), tls.server_name
 
 
@@ -59,12 +59,14 @@ def _fetch_server_certificate(endpoint: Endpoint, tls: Tls, timeout: float) -> t
     the server's own certificate as the only trust root of the gRPC connection.
     """
     context = client_context(verify=False)
-    der = _handshake(endpoint, tls, timeout, context)[0]
+    der, _ = _handshake(endpoint, tls, timeout, context)
     pem = ssl.DER_cert_to_PEM_cert(der)
+    # `ssl` reports a certificate's names only if it has verified it, so connect a second time.
     context.load_verify_locations(cadata=pem)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_mode = ssl.CERT_REQUIRED
-    return pem.encode(), _handshake(endpoint, tls, timeout, context)[1]
+    _, name = _handshake(endpoint, tls, timeout, context)
+    return pem.encode(), name
 
 
 def _handshake(
@@ -80,4 +82,5 @@ def _handshake(
         parsed: dict[str, Any] = secured.getpeercert() or {}
     assert der is not None, "a TLS server always presents a certificate here"
     names = [value for kind, value in parsed.get("subjectAltName", ()) if kind == "DNS"]
+    # Any label matches a wildcard, so *.example.com becomes x.example.com.
     return der, (names[0].replace("*", "x") if names else endpoint.host)

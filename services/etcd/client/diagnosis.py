@@ -20,19 +20,21 @@ from services.lib.http import http1
 from services.lib.http.tls import client_context
 
 _TIMEOUT_S = 1.0
+_MAX_RESPONSE_BYTES = 4096
 _BEFORE_V3 = re.compile(rb'(?:"etcdserver": ?"|"releaseVersion": ?"|^etcd )([0-2]\.[\w.]+)')
+"""Finds a version below 3 in the body of `/version`, as in `{"etcdserver":"2.3.8"}`."""
 _UNKNOWN_ISSUER = (2, 7, 18, 19, 20, 21)
 """OpenSSL's verification errors for a certificate that none of the trusted CAs has signed."""
 
 
 def diagnose(endpoint: Endpoint, tls: Tls | None) -> UnusableEndpointError | None:
-    """Return the reason, if it is one that waiting does not remove. This blocks."""
+    """Return an error if the endpoint has a problem that waiting cannot fix. This blocks."""
     if not endpoint.host:
         return None
     is_plain = endpoint.tls is False or (tls is None and endpoint.tls is None)
-    tls = None if is_plain else tls or Tls()
+    tls = None if is_plain else (tls or Tls())
     try:
-        version = _BEFORE_V3.search(_version(endpoint, tls))
+        old_version = _BEFORE_V3.search(_version(endpoint, tls))
     except ssl.SSLCertVerificationError as error:
         problem = f"the certificate of {endpoint.text} is not trusted: {error.verify_message}"
         is_other_ca = error.verify_code in _UNKNOWN_ISSUER
@@ -40,16 +42,18 @@ def diagnose(endpoint: Endpoint, tls: Tls | None) -> UnusableEndpointError | Non
     except OSError as error:
         if tls and tls.certificate and (expired := _expiry_error(tls.certificate)):
             return expired
-        _, is_alert, alert = str(getattr(error, "reason", "")).partition("_ALERT_")
-        if not is_alert or not ("CERTIFICATE" in alert or alert in ("UNKNOWN_CA", "DECRYPT_ERROR")):
+        # The server's TLS alert arrives as a reason such as TLSV1_ALERT_UNKNOWN_CA.
+        alert = str(getattr(error, "reason", "")).partition("_ALERT_")[2]
+        is_refusal = "CERTIFICATE" in alert or alert in ("UNKNOWN_CA", "DECRYPT_ERROR")
+        if not is_refusal:
             return None
         reason = alert.lower().replace("_", " ")
         problem = f"{endpoint.text} does not accept the client certificate: {reason}"
         return UnusableEndpointError(problem, OTHER_CA_HINT)
-    if version is None:
+    if old_version is None:
         return None
     return UnusableEndpointError(
-        f"{endpoint.text} is etcd {version[1].decode()}, which has no v3 API",
+        f"{endpoint.text} is etcd {old_version[1].decode()}, which has no v3 API",
         "use a client of the v2 API, or move the data to a new cluster with etcdctl import",
     )
 
@@ -86,4 +90,4 @@ def _version(endpoint: Endpoint, tls: Tls | None) -> bytes:
         except OSError:
             sock.recv(1)  # A TLS alert explains more than the failed write does.
             raise
-        return http1.read_response(sock, 1 << 12).body
+        return http1.read_response(sock, _MAX_RESPONSE_BYTES).body

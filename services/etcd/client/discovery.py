@@ -26,8 +26,10 @@ def check_url(url: str) -> str:
     url = url.strip().rstrip("/")
     try:
         parts = urlsplit(url)
-        plain = url.isascii() and url.isprintable() and " " not in url and "@" not in parts.netloc
-        if plain and parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
+        is_plain = (
+            url.isascii() and url.isprintable() and " " not in url and "@" not in parts.netloc
+        )
+        if is_plain and parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
             return url
     except ValueError:
         pass
@@ -57,7 +59,7 @@ class Discovery:
         parts = urlsplit(self._url)
         sizes = [size] if size else parse_qs(parts.query).get("size", [])
         path = f"{parts.path.removesuffix('/new')}/new"
-        query = urlencode({"size": sizes}, True)
+        query = urlencode({"size": sizes}, doseq=True)
         created = self._request(parts._replace(path=path, query=query).geturl())
         with self._decoding():
             return check_url(created.decode())
@@ -90,7 +92,7 @@ class Discovery:
             return self._client.read(url, _MAX_BYTES, method="PUT", headers=_FORM, body=form)
         except StatusError as error:
             if form and error.status == HTTPStatus.PRECONDITION_FAILED:
-                return b""
+                return b""  # The key that `register` creates exists already.
             if error.status == HTTPStatus.NOT_FOUND:
                 hint = "the token may have expired, or was never created"
                 raise DiscoveryError(f"{missing}{service} does not know this URL", hint) from None

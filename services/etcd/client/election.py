@@ -52,10 +52,10 @@ class Election:
         """
         entry = self._candidate
         try:
-            first = await entry.enter(value)
+            is_first = await entry.enter(value)
             if entry.revision != entry.header.revision:
                 await self.proclaim(value)  # the key already existed, so update its value
-            if not first:
+            if not is_first:
                 await entry.wait_first()
         except asyncio.CancelledError:
             await entry.leave()
@@ -68,6 +68,7 @@ class Election:
             LeaseLostError: this session is no longer the leader or a candidate.
         """
         entry = self._candidate
+        # The key ends with the session's lease ID in hexadecimal.
         lease = int(entry.key.rpartition(b"/")[2], 16)
         txn = (
             Txn()
@@ -92,13 +93,13 @@ class Election:
         be yielded.
         """
         while True:
-            found = await self._kv.do(first_in_line(self._prefix))
-            if found.first is None:
-                found = await self._first_candidate(found.header.revision + 1)
-            leader = found.first
+            result = await self._kv.do(first_in_line(self._prefix))
+            if result.first is None:
+                result = await self._first_candidate(result.header.revision + 1)
+            leader = result.first
             assert leader is not None
-            yield found
-            spec = WatchSpec(leader.key, start_revision=found.header.revision + 1)
+            yield result
+            spec = WatchSpec(leader.key, start_revision=result.header.revision + 1)
             async with self._watches.watch(spec) as watch:
                 async for batch in watch:
                     if any(event.type is EventType.DELETE for event in batch.events):
@@ -121,4 +122,4 @@ class Election:
 
 
 def _as_get(event: Event, header: Header) -> GetResult:
-    return GetResult(header, (event.kv,), False, 1)
+    return GetResult(header, (event.kv,), more=False, count=1)

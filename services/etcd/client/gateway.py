@@ -70,7 +70,8 @@ class GatewayClient:
         """Create the client. After each failure, `current` replaces the configured servers."""
         self._config = config
         self._current = current
-        self._servers = self._configured = config.servers
+        self._configured = config.servers
+        self._servers = config.servers
         self._discovered: tuple[str, ...] = ()
         self._tls = ClientTls(config.cafile, config.certfile, config.keyfile)
         self._url = config.servers[0]
@@ -80,6 +81,7 @@ class GatewayClient:
         self._idle: list[AsyncConnection] = []
         self._streams: set[asyncio.WriteTransport] = set()
         self._idle_context: ssl.SSLContext | None = None
+        """The TLS context with which the connections in `_idle` were made."""
         self._token = ""
 
     def close(self) -> None:
@@ -103,9 +105,9 @@ class GatewayClient:
             _, response = await self._get(url, Request("/health"))
         except _FAILURES as error:
             return reason(error)
-        return (
-            "" if response.get("health") == "true" else str(response.get("reason") or "unhealthy")
-        )
+        if response.get("health") == "true":
+            return ""
+        return str(response.get("reason") or "unhealthy")
 
     async def call(self, path: str, request: Json, *, mutating: bool = False) -> Json:
         """POST `request` to `/v3/PATH` and return the response. An expired token is renewed once.
@@ -122,25 +124,26 @@ class GatewayClient:
         return await self._call_with_failover(path, request, mutating)
 
     async def _call_with_failover(self, path: str, request: Json, mutating: bool) -> Json:
-        errors: dict[str, None] = {}
+        errors: dict[str, None] = {}  # An ordered set of messages.
         for _ in range(min(len(self._servers), _MAX_ATTEMPTS)):
-            sent = False
+            may_be_applied = False
             url = await self._member()
             try:
                 async with asyncio.timeout(self._config.request_timeout):
                     await self._authenticate()
                     connection = await self._connection()
-                    sent = True
+                    may_be_applied = True
                     return await self._round_trip(connection, path, request)
             except ResponseError as error:
                 if not error.is_member_failure:
                     raise
-                sent = sent and _NO_LEADER not in error.message
+                if _NO_LEADER in error.message:
+                    may_be_applied = False
                 errors[error.message] = None
             except _FAILURES as error:
                 errors[f"{url}: {reason(error)}"] = None
             self._fail(url)
-            if sent and mutating:
+            if may_be_applied and mutating:
                 break
         first, *others = errors
         raise GatewayError(first, "; ".join(others))
@@ -148,7 +151,7 @@ class GatewayClient:
     async def stream(self, path: str, request: Json) -> AsyncGenerator[Json]:
         """Yield the messages of a streaming call, such as a watch. It ends if its member fails."""
         url = await self._member()
-        rest = b""
+        partial_line = b""
         transport = None
         try:
             async with asyncio.timeout(self._config.request_timeout):
@@ -160,7 +163,7 @@ class GatewayClient:
                 encoded = self._request(path, request).encode(url)
                 response = await connection.send(encoded, max_body_bytes=None)
             async for data in connection.body():
-                *lines, rest = (rest + data).split(b"\n")
+                *lines, partial_line = (partial_line + data).split(b"\n")
                 for line in filter(None, lines):
                     message = json.loads(line)
                     if "result" not in message:
@@ -172,6 +175,7 @@ class GatewayClient:
                 self._fail(url)
             raise
         except _FAILURES as error:
+            # `_member` removes and aborts all streams when it switches to another member.
             if transport is not None and transport not in self._streams:
                 raise GatewayError(f"{url} has failed: switching to {self._url}") from error
             self._fail(url)
@@ -202,15 +206,16 @@ class GatewayClient:
         async with asyncio.timeout(self._config.request_timeout):
             with closing(AsyncConnection(*await self._connect(url))) as connection:
                 response = await json_api.send_on(connection, url, request)
-        found = {} if response.status == _NOT_FOUND else json.loads(response.body or b"{}")
-        return response.status, found if isinstance(found, dict) else {}
+        document = {} if response.status == _NOT_FOUND else json.loads(response.body or b"{}")
+        return response.status, document if isinstance(document, dict) else {}
 
     def _fail(self, url: str) -> None:
         """Give up a member, unless a concurrent request has already done so."""
         if self._current and (urls := self._current()):
             self._configured = tuple(urls)
             self.set_discovered(self._discovered)
-        if url == self._url and self._servers != (url,):
+        is_only_member = self._servers == (url,)
+        if url == self._url and not is_only_member:
             self._failed = True
 
     async def _member(self) -> str:
@@ -234,7 +239,8 @@ class GatewayClient:
 
         async def probe(url: str) -> str:
             await asyncio.sleep(_PROBE_DELAY_S if url == self._url else 0)
-            return "" if await self.health(url) else url
+            problem = await self.health(url)
+            return "" if problem else url
 
         servers = self._servers
         async with tasks.running(*map(probe, servers)) as probes:
@@ -259,6 +265,7 @@ class GatewayClient:
         except BaseException:
             connection.close()
             raise
+        # The member or the TLS context may have changed during the request.
         if route == (self._url, self._idle_context) and len(self._idle) < _MAX_IDLE:
             self._idle.append(connection)
         else:

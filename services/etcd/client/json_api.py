@@ -104,32 +104,38 @@ def result(response: Response) -> Json:
         ResponseError: etcd has refused the request.
         ValueError: the response is not etcd's.
     """
-    found = json.loads(response.body)
-    if not isinstance(found, dict):
+    document = json.loads(response.body)
+    if not isinstance(document, dict):
         raise ValueError("the response is not a JSON object")
-    if response.status != 200 or "error" in found:  # Streaming calls report errors with status 200.
-        raise refusal(response.status, found)
-    return found
+    if (
+        response.status != 200 or "error" in document
+    ):  # Streaming calls report errors with status 200.
+        raise refusal(response.status, document)
+    return document
 
 
 def refusal(status: int, response: Json) -> ResponseError:
     """Return the exception for an error response, or for an error message in a stream."""
     error = response.get("error", response)
-    found = error.get("message") if isinstance(error, dict) else response.get("message") or error
-    if status == 200:
-        code = error.get("grpc_code", error.get("code")) if isinstance(error, dict) else None
+    if isinstance(error, dict):
+        message = error.get("message")
+        code = error.get("grpc_code", error.get("code"))
+    else:
+        message = response.get("message") or error
+        code = None
+    if status == 200:  # In a stream, only the gRPC code says what kind of error it is.
         status = _STATUS_BY_GRPC_CODE.get(code or 0, _UNAVAILABLE)
-    return ResponseError(status, str(found or "no reason given"))
+    return ResponseError(status, str(message or "no reason given"))
 
 
 def key_values(response: Json) -> dict[str, tuple[bytes, int]]:
     """Return the value and the revision of each key in the response to `kv/range`."""
     return {
-        a2b_base64(found["key"]).decode(errors="replace"): (
-            a2b_base64(found.get("value", "")),
-            int(found["mod_revision"]),
+        a2b_base64(kv["key"]).decode(errors="replace"): (
+            a2b_base64(kv.get("value", "")),
+            int(kv["mod_revision"]),
         )
-        for found in response.get("kvs", ())
+        for kv in response.get("kvs", ())
     }
 
 

@@ -136,16 +136,17 @@ class Links:
         Raises:
             DeadlineError: no link connected before the event loop time `until`.
         """
-        # Without a deadline, a client that has never connected would hide its mistake for ever.
+        # Without a deadline, a misconfigured client would wait for ever. So if it has never
+        # connected, it diagnoses the endpoints once, and fails if all of them are unusable.
         diagnose_at = self._clock() + DIAGNOSE_AFTER_S if until == FOREVER else FOREVER
         while not (link := self._links[self._current]).ready:
-            if (found := await self._connect_any(until)) is not None:
-                self._current = self._links.index(found)
+            if (connected_link := await self._connect_any(until)) is not None:
+                self._current = self._links.index(connected_link)
                 self._has_connected = True
-                return found
+                return connected_link
             if self._clock() >= diagnose_at and not self._has_connected:
                 diagnose_at = FOREVER
-                reasons = await asyncio.gather(*(each.diagnose() for each in self._links))
+                reasons = await asyncio.gather(*(candidate.diagnose() for candidate in self._links))
                 if reasons[0] is not None and all(reasons):
                     raise reasons[0]
             if self._clock() + ROUND_PAUSE_S >= until:
@@ -159,17 +160,17 @@ class Links:
         The attempts are staggered and overlap, so an unresponsive endpoint cannot use up the
         deadline.
         """
-        limit = min(until, self._clock() + self._config.dial_timeout)
-        waiting = [*self._links[self._current :], *self._links[: self._current]]
+        dial_until = min(until, self._clock() + self._config.dial_timeout)
+        untried = [*self._links[self._current :], *self._links[: self._current]]
         attempts: dict[asyncio.Task[bool], Link] = {}
         try:
-            while waiting or attempts:
-                if waiting:
-                    link = waiting.pop(0)
-                    attempts[asyncio.create_task(link.connected(limit))] = link
+            while untried or attempts:
+                if untried:
+                    link = untried.pop(0)
+                    attempts[asyncio.create_task(link.connected(dial_until))] = link
                 done, _ = await asyncio.wait(
                     attempts,
-                    timeout=HEAD_START_S if waiting else None,
+                    timeout=HEAD_START_S if untried else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
                 for task in [task for task in attempts if task in done]:
@@ -218,8 +219,10 @@ class Links:
 
 
 async def _unreachable(links: list[Link]) -> DeadlineError:
-    whys = asyncio.gather(*(link.why() for link in links))
-    reasons, texts = await asyncio.gather(asyncio.gather(*(x.diagnose() for x in links)), whys)
+    """Return the first diagnosis of a link, or else an error with gRPC's message for each link."""
+    grpc_messages = asyncio.gather(*(link.why() for link in links))
+    diagnoses = asyncio.gather(*(link.diagnose() for link in links))
+    reasons, texts = await asyncio.gather(diagnoses, grpc_messages)
     if reason := next(filter(None, reasons), None):
         return reason
     causes = [f"{link.endpoint.text}: {text}" for link, text in zip(links, texts, strict=True)]

@@ -38,11 +38,12 @@ class Maintenance:
         Fix the cause first, or etcd will raise the alarm again.
         """
         cleared: list[Alarm] = []
-        for each in await self.alarms() if alarm is None else (alarm,):
+        to_clear = await self.alarms() if alarm is None else (alarm,)
+        for active in to_clear:
             request = pb.AlarmRequest(
                 action=pb.AlarmRequest.DEACTIVATE,
-                memberID=each.member_id,
-                alarm=pb.AlarmType.ValueType(each.type.value),
+                memberID=active.member_id,
+                alarm=pb.AlarmType.ValueType(active.type.value),
             )
             cleared += decode.alarms(await self._calls.unary(methods.ALARM, request))
         return tuple(cleared)

@@ -49,13 +49,14 @@ class QueueKey:
         that the first attempt created.
         """
         # Set the key before the request, so that `leave` works if this call is cancelled in flight.
-        key = self.key = self.prefix + b"%x" % self._session.lease_id
-        holder = first_in_line(self.prefix)
+        key = self.prefix + b"%x" % self._session.lease_id
+        self.key = key
+        get_head = first_in_line(self.prefix)
         txn = (
             Txn()
             .when(Compare.create_revision(key).equals(0))
-            .then(Put(key, value, lease=self._session.lease_id), holder)
-            .otherwise(Get(key), holder)
+            .then(Put(key, value, lease=self._session.lease_id), get_head)
+            .otherwise(Get(key), get_head)
         )
         result = await self._kv.do(txn, repeatable=True)
         own_entry, head = result.results
@@ -72,7 +73,7 @@ class QueueKey:
         Raises:
             LeaseLostError: the session was lost while waiting.
         """
-        before = Get(
+        get_predecessor = Get(
             self.prefix,
             prefix=True,
             limit=1,
@@ -80,10 +81,10 @@ class QueueKey:
             target=SortTarget.CREATE,
             max_create_revision=self.revision - 1,
         )
-        while (found := await self._kv.do(before)).first is not None:
-            gone = self._wait_deleted(found.first.key, found.header.revision + 1)
-            await self._session.while_held(gone)
-        self.header = found.header
+        while (result := await self._kv.do(get_predecessor)).first is not None:
+            deletion = self._wait_deleted(result.first.key, result.header.revision + 1)
+            await self._session.while_held(deletion)
+        self.header = result.header
         self._session.check()
 
     async def leave(self) -> None:
