@@ -173,7 +173,8 @@ class Watches:
             outbox = self._new_outbox()
             writer = asyncio.create_task(_write(stream, outbox), name="etcd-watch-writer")
             try:
-                attempt = 0 if await self._read(stream) else attempt
+                if await self._read(stream):
+                    attempt = 0
             except grpc.aio.AioRpcError as error:
                 if not self._calls.may_reopen(stream.link, error):
                     self._fail(self._calls.ended(error))
@@ -196,7 +197,10 @@ class Watches:
     async def _read(self, stream: WatchStream) -> bool:
         """Dispatch responses until the stream ends or must be reopened. Return whether any came."""
         received = False
-        while isinstance(response := await stream.call.read(), pb.WatchResponse):
+        while True:
+            response = await stream.call.read()
+            if not isinstance(response, pb.WatchResponse):
+                break
             received = True
             if not self._dispatch(response):
                 break
@@ -206,8 +210,8 @@ class Watches:
         """Route a response to its watches. Return False if the stream's auth token has expired."""
         to_all = response.watch_id == BROADCAST
         ids = list(self._watches) if to_all else [response.watch_id]
-        usable = [self._dispatch_to(watch_id, response) for watch_id in ids]
-        return all(usable)
+        is_token_valid = [self._dispatch_to(watch_id, response) for watch_id in ids]
+        return all(is_token_valid)
 
     def _dispatch_to(self, watch_id: int, response: pb.WatchResponse) -> bool:
         watch = self._watches.get(watch_id)

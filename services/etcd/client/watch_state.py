@@ -72,12 +72,13 @@ class WatchState:
         if message.canceled or message.compact_revision:
             return WatchBatch(header, (), _cancel_error(message))
         if message.created:
-            self.next_revision = self.next_revision or header.revision + 1
+            if not self.next_revision:
+                self.next_revision = header.revision + 1
             return None
         self._fragments += message.events
         if message.fragment:
             return None
-        if not self._fragments:
+        if not self._fragments:  # A progress notification.
             if message.watch_id != BROADCAST:
                 self.next_revision = max(self.next_revision, header.revision + 1)
             return WatchBatch(header, ())
@@ -103,10 +104,10 @@ def _cancel_error(message: pb.WatchResponse) -> EtcdError:
     if message.compact_revision:
         return CompactedError(message.compact_revision)
     text = message.cancel_reason or "watch is canceled by the server"
-    found = _STATUS_TEXT.fullmatch(text)
-    if found is None:
+    match = _STATUS_TEXT.fullmatch(text)
+    if match is None:
         return from_status(grpc.StatusCode.CANCELLED, text)
-    return from_status(_status_named(found[1]), found[2])
+    return from_status(_status_named(match[1]), match[2])
 
 
 def _status_named(name: str) -> grpc.StatusCode:

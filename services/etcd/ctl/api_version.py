@@ -16,7 +16,7 @@ from services.etcd.ctl.variables import API_VARIABLE
 SHARED_COMMANDS = frozenset({"auth", "get", "member", "role", "user", "watch"})
 """The v2 commands that v3 has too."""
 V2_ONLY_COMMANDS = tuple(
-    each for each in ROOT.load_subcommands() if each.name not in SHARED_COMMANDS
+    command for command in ROOT.load_subcommands() if command.name not in SHARED_COMMANDS
 )
 SHARED_FLAGS = frozenset({"debug", "discovery-srv", "endpoints", "help", "insecure-discovery"})
 """The global flags of v2 that v3 has too."""
@@ -33,7 +33,8 @@ def is_v2(argv: Sequence[str], env: Mapping[str, str]) -> bool:
     has_v2_flag = False
     while words and (flag := flag_of(ROOT, flag_name(words[0]))):
         has_v2_flag |= flag.name not in SHARED_FLAGS
-        del words[: 2 if flag.takes_value and "=" not in words[0] else 1]
+        takes_next_word = flag.takes_value and "=" not in words[0]
+        del words[: 2 if takes_next_word else 1]
     if words[:1] == ["help"]:
         del words[0]
     if not words or ROOT.subcommand(words[0]) is None:
@@ -53,8 +54,10 @@ def _has_v2_syntax(words: list[str]) -> bool:
         command = command.subcommand(words[1]) if words[1:] else None
     if command is None:
         return False
-    names = [name for name in map(flag_name, takewhile("--".__ne__, words)) if name]
-    if words[:2] in _WITH_PEER_URLS and not names:
-        return len(words) == 4 and "://" in words[3]
-    flags = {flag_of(command, name) for name in names} - {HELP}
-    return bool(flags) and None not in flags
+    before_dashes = takewhile(lambda word: word != "--", words)
+    flag_names = [name for name in map(flag_name, before_dashes) if name]
+    if words[:2] in _WITH_PEER_URLS and not flag_names:
+        return len(words) == 4 and "://" in words[3]  # as in `member add NAME URL`
+    v2_flags = {flag_of(command, name) for name in flag_names} - {HELP}
+    has_unknown_flag = None in v2_flags
+    return bool(v2_flags) and not has_unknown_flag

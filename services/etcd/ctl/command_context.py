@@ -42,7 +42,7 @@ class CommandContext:
     def config(self, endpoints: tuple[str, ...] = ()) -> ClientConfig:
         """Return the client configuration. Also validates the output format, before connecting."""
         config = settings.client_config(self.invocation, endpoints)
-        assert self.format is not None
+        assert self.format is not None  # Reading the property raises if the format is unknown.
         return config
 
     def client(self, config: ClientConfig | None = None) -> Client:

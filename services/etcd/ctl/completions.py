@@ -26,17 +26,17 @@ def etcdctl_tree() -> dict[str, Words]:
 
     The paths for `ETCDCTL_API=2` begin with the word `v2`.
     """
-    found: dict[str, Words] = {}
+    tree: dict[str, Words] = {}
     for group in (None, *GROUPS):
         words = sorted(children(group).items())
-        found[group.name if group else ""] = [(word, node.summary) for word, node in words]
+        tree[group.name if group else ""] = [(word, node.summary) for word, node in words]
     for command in COMMANDS:
-        found[command.name] = flag_words((*flags_of(command), *GLOBAL))
-    for each in V2_ONLY_COMMANDS:
-        found[""].append((each.name, each.summary))
-        found.update(_v2_tree(each.name, each))
-    found.update(_v2_tree("v2", v2.ROOT))
-    return found
+        tree[command.name] = flag_words((*flags_of(command), *GLOBAL))
+    for v2_command in V2_ONLY_COMMANDS:
+        tree[""].append((v2_command.name, v2_command.summary))
+        tree.update(_v2_tree(v2_command.name, v2_command))
+    tree.update(_v2_tree("v2", v2.ROOT))
+    return tree
 
 
 def flag_words(flags: Iterable[Flag]) -> Words:
@@ -45,12 +45,12 @@ def flag_words(flags: Iterable[Flag]) -> Words:
 
 
 def _v2_tree(path: str, command: Command) -> Iterator[tuple[str, Words]]:
-    words = [(each.name, each.summary) for each in command.load_subcommands()]
+    words = [(subcommand.name, subcommand.summary) for subcommand in command.load_subcommands()]
     for flag in (*command.flags, v2.HELP):
         words.append((spellings(flag)[0] + _equals(flag), flag.help))
     yield path, words
-    for each in command.load_subcommands():
-        yield from _v2_tree(f"{path} {each.name}", each)
+    for subcommand in command.load_subcommands():
+        yield from _v2_tree(f"{path} {subcommand.name}", subcommand)
 
 
 def _equals(flag: Flag) -> str:
@@ -125,18 +125,18 @@ def fish(program: str, tree: Mapping[str, Words]) -> str:
     """Return the fish script, to be installed in fish's `completions` directory."""
     lines = [f"# fish completion for {program}", f"complete -c {program} -f"]
     for path, words in tree.items():
-        seen = path.split()
-        api = f'test "$ETCDCTL_API" {"=" if seen[:1] == ["v2"] else "!="} 2'
-        seen = path.removeprefix("v2").split()
-        conditions = [f"__fish_seen_subcommand_from {word}" for word in seen]
-        if not seen:
+        is_v2 = path.split()[:1] == ["v2"]
+        api_test = f'test "$ETCDCTL_API" {"=" if is_v2 else "!="} 2'
+        command_words = path.removeprefix("v2").split()
+        conditions = [f"__fish_seen_subcommand_from {word}" for word in command_words]
+        if not command_words:
             conditions = ["__fish_use_subcommand"]
         for word, summary in words:
-            if word.startswith("--") and len(seen) == 2:
+            if word.startswith("--") and len(command_words) == 2:
                 needed = " ; and ".join(conditions)
             else:
-                needed = conditions[-1] if conditions else ""
-            condition = f"{api} ; and {needed}" if "v2" in tree else needed
+                needed = conditions[-1]
+            condition = f"{api_test} ; and {needed}" if "v2" in tree else needed
             lines.append(_fish_line(program, condition, word, summary))
     return "\n".join(lines) + "\n"
 
@@ -145,8 +145,8 @@ def _fish_line(program: str, condition: str, word: str, summary: str) -> str:
     text = summary.replace("'", "\\'")
     if word.startswith("-"):
         option = f"-{'l' if word.startswith('--') else 's'} {word.strip('-=')}"
-        needs = " -r" if word.endswith("=") else ""
-        return f"complete -c {program} -n '{condition}' {option}{needs} -d '{text}'"
+        requires_value = " -r" if word.endswith("=") else ""
+        return f"complete -c {program} -n '{condition}' {option}{requires_value} -d '{text}'"
     return f"complete -c {program} -n '{condition}' -a {word} -d '{text}'"
 
 

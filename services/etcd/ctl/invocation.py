@@ -88,10 +88,15 @@ def flags_of(node: Node) -> tuple[Flag, ...]:
 def children(node: Node) -> Mapping[str, Command | Group]:
     """Return the subcommands of a node, by name."""
     if node is None:
-        words: dict[str, Command | Group] = {group.name: group for group in GROUPS}
-        return {**words, **{each.words[0]: each for each in COMMANDS if len(each.words) == 1}}
+        groups: dict[str, Command | Group] = {group.name: group for group in GROUPS}
+        top_level = {command.words[0]: command for command in COMMANDS if len(command.words) == 1}
+        return {**groups, **top_level}
     if isinstance(node, Group):
-        return {each.words[1]: each for each in COMMANDS if each.words[0] == node.name != each.name}
+        return {
+            command.words[1]: command
+            for command in COMMANDS
+            if command.words[0] == node.name and command.name != node.name
+        }
     return {}
 
 
@@ -105,29 +110,29 @@ def resolve(tokens: Sequence[str]) -> tuple[Node, list[str]]:
     """
     node: Node = None
     rest = list(tokens)
-    while words := children(node):
+    while subcommands := children(node):
         index = first_argument(rest, (*GLOBAL, *flags_of(node)), PFLAG, greedy=True)
         if index is None:
             break
-        found = _match_command(words, rest[index])
-        if found is None:
+        child = _match_command(subcommands, rest[index])
+        if child is None:
             if node is None and rest[index] != "help":
-                raise _unknown_command(rest[index], words)
+                raise _unknown_command(rest[index], subcommands)
             break
-        node = found
+        node = child
         del rest[index]
     return node, rest
 
 
-def _match_command(words: Mapping[str, Node], word: str) -> Node:
-    if word in words:
-        return words[word]
-    longer = [name for name in words if word and name.startswith(word)]
-    return words[longer[0]] if len(longer) == 1 else None
+def _match_command(subcommands: Mapping[str, Node], word: str) -> Node:
+    if word in subcommands:
+        return subcommands[word]
+    completions = [name for name in subcommands if word and name.startswith(word)]
+    return subcommands[completions[0]] if len(completions) == 1 else None
 
 
-def _unknown_command(word: str, words: Mapping[str, Node]) -> UsageError:
-    suggestions = similar(word, words, limit=3)
+def _unknown_command(word: str, subcommands: Mapping[str, Node]) -> UsageError:
+    suggestions = similar(word, subcommands, limit=3)
     hint = f"did you mean {' or '.join(suggestions)}?" if suggestions else "see etcdctl --help"
     return UsageError(f'unknown command "{word}" for "etcdctl"', hint=hint)
 
@@ -148,7 +153,8 @@ def parse_invocation(argv: Sequence[str], env: Mapping[str, str]) -> Invocation 
         error.topic = path_of(node)
         raise
     if node is None and parsed.args[:1] == ("help",):
-        return HelpRequest(resolve(parsed.args[1:])[0])
+        topic, _ = resolve(parsed.args[1:])
+        return HelpRequest(topic)
     if parsed.values["help"] or not isinstance(node, Command):
         return HelpRequest(node)
     return _with_environment(node, flags, parsed, env)
@@ -175,16 +181,17 @@ def _check_api(env: Mapping[str, str]) -> None:
 def _with_environment(
     command: Command, flags: Sequence[Flag], parsed: Parsed, env: Mapping[str, str]
 ) -> Invocation:
+    """Apply the `ETCDCTL_*` variables. Only global flags and those of groups have a variable."""
     inherited = {flag.name for flag in GLOBAL}
     inherited |= {flag.name for group in GROUPS for flag in group.flags}
     values = dict(parsed.values)
     given = set(parsed.origins)
-    known = {API_VARIABLE} | (WATCH_VARIABLES if command.name == "watch" else set())
+    known_variables = {API_VARIABLE} | (WATCH_VARIABLES if command.name == "watch" else set())
     for flag in flags:
         variable = ENV_PREFIX + flag.field.upper()
         if flag.name not in inherited:
             continue
-        known.add(variable)
+        known_variables.add(variable)
         text = env.get(variable, "")
         if text and flag.name in parsed.origins:
             raise CtlError(
@@ -199,7 +206,9 @@ def _with_environment(
             except ValueError as error:
                 raise bad_args(f"invalid value {text!r} for {variable}: {error}") from None
             given.add(flag.name)
-    unrecognized = sorted(name for name in env if name.startswith(ENV_PREFIX) and name not in known)
+    unrecognized = sorted(
+        name for name in env if name.startswith(ENV_PREFIX) and name not in known_variables
+    )
     return Invocation(
         command,
         parsed.args,

@@ -25,6 +25,7 @@ async def run_program(argv: Sequence[str], env: Mapping[str, str]) -> int:
     Raises:
         CtlError: the program cannot be started.
     """
+    # Leave out the variable with which etcdctl has silenced its own gRPC library.
     inherited = dict(os.environ.items() - {(GRPC_VERBOSITY, QUIET)})
     try:
         process = await asyncio.create_subprocess_exec(*argv, env={**inherited, **env})

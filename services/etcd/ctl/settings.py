@@ -50,12 +50,12 @@ def endpoints_of(invocation: Invocation) -> tuple[str, ...]:
     if not domain:
         return invocation.get_list("endpoints")
     try:
-        found = find_urls(domain, "etcd-client", invocation.get_string("discovery-srv-name"))
+        discovered = find_urls(domain, "etcd-client", invocation.get_string("discovery-srv-name"))
     except SrvError as error:
         raise CtlError(error.message, hint=error.advice, command=error.command) from error
     if not invocation.get_bool("insecure-discovery"):
-        found = tuple(each for each in found if not each.startswith("http://"))
-    return found or invocation.get_list("endpoints")
+        discovered = tuple(url for url in discovered if not url.startswith("http://"))
+    return discovered or invocation.get_list("endpoints")
 
 
 def tls_of(invocation: Invocation) -> Tls | None:
@@ -69,16 +69,16 @@ def tls_of(invocation: Invocation) -> Tls | None:
     server_name = (
         "" if invocation.get_bool("insecure-discovery") else invocation.get_string("discovery-srv")
     )
-    skip = invocation.get_bool("insecure-skip-tls-verify")
+    skip_verify = invocation.get_bool("insecure-skip-tls-verify")
     use_tls = any(paths.values()) or server_name or not invocation.get_bool("insecure-transport")
-    if not use_tls and not skip:
+    if not use_tls and not skip_verify:
         return None
     if bool(paths["cert"]) != bool(paths["key"]):
         raise bad_args(
             f"KeyFile and CertFile must both be present[key: {invocation.get_string('key')}, "
             f"cert: {invocation.get_string('cert')}]"
         )
-    return Tls(paths["cacert"], paths["cert"], paths["key"], server_name, skip)
+    return Tls(paths["cacert"], paths["cert"], paths["key"], server_name, skip_verify)
 
 
 def credentials_of(user: str, password: str, prompt: str) -> Credentials | None:

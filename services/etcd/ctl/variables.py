@@ -2,5 +2,9 @@
 
 ENV_PREFIX = "ETCDCTL_"
 API_VARIABLE = "ETCDCTL_API"
-GRPC_VERBOSITY, QUIET = "GRPC_VERBOSITY", "None"
-"""gRPC logs every failed handshake unless it is quiet. Only etcdctl spells the value like this."""
+GRPC_VERBOSITY = "GRPC_VERBOSITY"
+QUIET = "None"
+"""The value of `GRPC_VERBOSITY` that keeps gRPC from logging every failed handshake.
+
+The usual spelling is `NONE`. With this one, `programs` can tell etcdctl's setting from the user's.
+"""

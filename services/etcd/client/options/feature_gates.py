@@ -34,7 +34,8 @@ def feature_gates(text: str) -> Mapping[str, bool]:
         gates[name] = boolean(value)
     for stage, members in _STAGES.items():
         if stage in gates:
-            gates = dict.fromkeys(sorted(members), gates.pop(stage)) | gates
+            stage_value = gates.pop(stage)
+            gates = dict.fromkeys(sorted(members), stage_value) | gates
     if gates.pop(_UNSUPPORTED, False):
         raise ValueError(f"the feature gate {_UNSUPPORTED} is not supported; set it to false")
     return gates

@@ -58,9 +58,9 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> ParsedFlags:
 
 def translate(given: Settings) -> tuple[Settings, list[str]]:
     """Replace the old settings with current ones, and also return those that have no effect."""
-    names = [flag.name for flag in FLAGS]
-    old = {name: given[name].text for name in names if name in given and given[name].text}
-    current = {name: setting for name, setting in given.items() if name not in names}
+    old_names = [flag.name for flag in FLAGS]
+    old = {name: given[name].text for name in old_names if name in given and given[name].text}
+    current = {name: setting for name, setting in given.items() if name not in old_names}
     new, unused = _translate(old, set(current))
     return current | {name: Setting(text, BY_NAME[name].env) for name, text in new.items()}, unused
 
@@ -71,6 +71,7 @@ def _translate(old: Mapping[str, str], current: set[str]) -> tuple[dict[str, str
     used = set()
 
     def use(source: str, flag: str, value: str) -> None:
+        """Set `flag` on behalf of the old setting `source`, unless the flag has a value already."""
         if source in old and value and flag not in current and flag not in new:
             new[flag] = value
             used.add(source)
@@ -79,18 +80,23 @@ def _translate(old: Mapping[str, str], current: set[str]) -> tuple[dict[str, str
         has_tls = f"{side}cert-file" in current
         addr = f"{side}addr"
         bind = f"{side}bind-addr"
-        advertised = _url(old.get(addr, default if bind in old else ""), has_tls)
+        fallback = default if bind in old else ""
+        advertised = _url(old.get(addr, fallback), has_tls)
         use(addr if addr in old else bind, advertise, advertised)
-        port = advertised.rpartition(":")[2]
-        use(bind, listen, _url(old.get(bind, ""), has_tls, "0.0.0.0", port) if advertised else "")
-        use(addr, listen, re.sub(r"//.*:", f"//{_any_address(advertised)}:", advertised))
+        if advertised:
+            port = advertised.rpartition(":")[2]
+            bound = _url(old.get(bind, ""), has_tls, default_host="0.0.0.0", default_port=port)
+            use(bind, listen, bound)
+            on_all_interfaces = re.sub(r"//.*:", f"//{_any_address(advertised)}:", advertised)
+            use(addr, listen, on_all_interfaces)
         if has_tls:
             use(f"{side}ca-file", f"{side}trusted-ca-file", old.get(f"{side}ca-file", ""))
     url = new.get("listen-client-urls", "")
     if url.startswith("http:") and not _COVERS_LOCAL_PORT.fullmatch(url):
         new["listen-client-urls"] += ",http://localhost:2379"  # for fleet, locksmith and etcdctl
     use("snapshotcount", "snapshot-count", old.get("snapshotcount", ""))
-    use("debug", "log-level", "debug" if old.get("debug", "").lower() in ("1", "t", "true") else "")
+    if old.get("debug", "").lower() in ("1", "t", "true"):
+        use("debug", "log-level", "debug")
     return new, [name for name in old if name not in used]
 
 
@@ -99,11 +105,10 @@ def _url(address: str, has_tls: bool, default_host: str = "", default_port: str 
     match = _ADDRESS.fullmatch(address)
     if not address or match is None:
         return ""
+    scheme = match[1] or ("https" if has_tls else "http")
     host = match[2] or default_host
     port = match[3] or default_port
-    return (
-        f"{match[1] or ('https' if has_tls else 'http')}://{host}:{port}" if host and port else ""
-    )
+    return f"{scheme}://{host}:{port}" if host and port else ""
 
 
 def _any_address(url: str) -> str:

@@ -23,6 +23,7 @@ _LOOPBACK = re.compile(r"//(127\.[\d.]+|localhost|\[::1\])(:|/|$)")
 _HOST = re.compile(r"(?<=//)(\[[^\]]*\]|[^:/]*)")
 _CERTIFICATES = ("client-", "", "peer-client-", "peer-")
 """The prefixes of the certificate settings, in order of preference for a client."""
+# The DER tag of a certificate's extensions, and the encodings of two object IDs.
 _EXTENSIONS = 0xA3
 _EXTENDED_KEY_USAGE = bytes.fromhex("551d25")
 _CLIENT_AUTH = bytes.fromhex("2b06010505070302")
@@ -40,6 +41,7 @@ class LocalEtcd:
 
         Nothing is rejected, because the command may be a wrapper with flags of its own.
         """
+        # The empty word at the end is the value of a last flag that has none.
         argv = [*(word for word in arguments if word != "--"), ""]
         dialect = Dialect(unknown_after=0, extra_dashes=True)
         try:
@@ -48,7 +50,9 @@ class LocalEtcd:
                 given, _ = sources.read_file(Path(given["config-file"].text.strip("\"'")))
         except OptionError:
             given = {}  # The server cannot start either, and says why.
-        return cls({name: each.text.strip("\"'") for name, each in given.items() if each.text})
+        return cls(
+            {name: setting.text.strip("\"'") for name, setting in given.items() if setting.text}
+        )
 
     @property
     def data_directory(self) -> Path:
@@ -121,11 +125,16 @@ def allows_client_use(path: Path) -> bool:
     """
     try:
         pem = path.read_bytes().partition(b"-----BEGIN CERTIFICATE-----")[2].partition(b"-----")[0]
-        fields = der.elements(der.split(der.split(binascii.a2b_base64(pem))[0])[0])
+        certificate = der.split(binascii.a2b_base64(pem))[0]
+        signed_part = der.split(certificate)[0]
+        fields = der.elements(signed_part)
     except (OSError, ValueError):
         return True
-    for _, extension in der.elements(der.split(dict(fields).get(_EXTENSIONS, b""))[0]):
+    extensions = der.split(dict(fields).get(_EXTENSIONS, b""))[0]
+    for _, extension in der.elements(extensions):
+        # An extension is its object ID, an optional flag `critical`, and its value.
         parts = [content for _, content in der.elements(extension)]
         if parts[:1] == [_EXTENDED_KEY_USAGE]:
-            return any(use == _CLIENT_AUTH for _, use in der.elements(der.split(parts[-1])[0]))
+            uses = der.split(parts[-1])[0]
+            return any(use == _CLIENT_AUTH for _, use in der.elements(uses))
     return True

@@ -66,9 +66,9 @@ def check(values: Mapping[str, Any]) -> None:
 
 def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
     """Yield a message for each broken rule. It names every flag that the rule depends on."""
-    v = {name.replace("_", "-"): value for name, value in values.items()}
-    heartbeat = v["heartbeat-interval"]
-    election = v["election-timeout"]
+    by_flag = {name.replace("_", "-"): value for name, value in values.items()}
+    heartbeat = by_flag["heartbeat-interval"]
+    election = by_flag["election-timeout"]
     if heartbeat == 0 or 5 * heartbeat > election:
         yield (
             f"--election-timeout[{election}ms] should be at least as 5 times as "
@@ -79,18 +79,19 @@ def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
             f"--election-timeout[{election}ms] is too long, and should be set less than "
             f"{_MAX_ELECTION_MS}ms"
         )
-    if len(methods := [f"--{name}" for name in _BOOTSTRAP_METHODS if v[name]]) > 1:
+    methods = [f"--{name}" for name in _BOOTSTRAP_METHODS if by_flag[name]]
+    if len(methods) > 1:
         yield f"{' and '.join(methods)} are mutually exclusive"
-    v3 = [f"--discovery-{name}" for name in _V3_DISCOVERY if v[f"discovery-{name}"]]
-    if v3 and (v["discovery"] or v["discovery-proxy"]):
+    v3_flags = [f"--discovery-{name}" for name in _V3_DISCOVERY if by_flag[f"discovery-{name}"]]
+    if v3_flags and (by_flag["discovery"] or by_flag["discovery-proxy"]):
         yield (
             "both v2 discovery settings (--discovery, --discovery-proxy) and v3 discovery settings "
-            f"({', '.join(v3)}) are set"
+            f"({', '.join(v3_flags)}) are set"
         )
-    if bool(v["discovery-token"]) != bool(v["discovery-endpoints"]):
+    if bool(by_flag["discovery-token"]) != bool(by_flag["discovery-endpoints"]):
         yield "both --discovery-token and --discovery-endpoints must be set"
     for name in ("compact-hash-check-time", "experimental-compact-hash-check-time"):
-        if not v[name]:
+        if not by_flag[name]:
             yield f"--{name} must be >0 (set to 0s)"
     for name, needed in (
         ("strict-cert-auth", "client-cert-auth"),
@@ -102,9 +103,9 @@ def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
         ("peer-key-file", "peer-cert-file"),
         ("peer-client-cert-auth", "peer-trusted-ca-file"),
     ):
-        if v[name] and not v[needed]:
+        if by_flag[name] and not by_flag[needed]:
             yield f"--{name} needs --{needed}"
-    if v["peer-cert-allowed-cn"] and v["peer-cert-allowed-hostname"]:
+    if by_flag["peer-cert-allowed-cn"] and by_flag["peer-cert-allowed-hostname"]:
         yield "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
 
 
@@ -138,17 +139,24 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
             values[option.field] = option.convert(given[name].text)
         except ValueError:
             unreadable.add(name)
-    messages = [each for each in _conflicts(values) if not unreadable & {*re.findall(_FLAG, each)}]
+    messages = [
+        message
+        for message in _conflicts(values)
+        if unreadable.isdisjoint(re.findall(_FLAG, message))
+    ]
     parsed = sources.ParsedFlags(values, frozenset(option.field for option in options.values()))
     if parsed.lacks_advertised_urls and not ("proxy" in unreadable or "ETCD_ADDR" in variables):
         messages.append(sources.ADVERTISE_REQUIRED)
     name = variables.get("ETCD_NAME", "")
     cluster = values["initial_cluster"]
     members = [member.partition("=")[0].strip() for member in cluster.split(",")]
-    is_literal = name and "=" in cluster and not re.search(r"[$%{<]", name + "".join(members))
-    if is_literal and name not in members and variables.get("ETCD_PROXY", "off") == "off":
+    has_placeholder = re.search(r"[$%{<]", name + "".join(members))
+    is_checkable = name and "=" in cluster and not has_placeholder
+    is_proxy = variables.get("ETCD_PROXY", "off") != "off"
+    if is_checkable and not is_proxy and name not in members:
         yield "ETCD_NAME", f"ETCD_INITIAL_CLUSTER has no member named {name}"
     for message in messages:
         named = [BY_NAME[flag].env for flag in re.findall(_FLAG, message)]
-        variable = next((each for each in named if each in variables), named[0])
+        # Blame the first of the rule's variables that the user has set.
+        variable = next((env for env in named if env in variables), named[0])
         yield variable, re.sub(_FLAG, lambda flag: BY_NAME[flag[1]].env, message)

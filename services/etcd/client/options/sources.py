@@ -62,9 +62,11 @@ class ParsedFlags:
     @property
     def falls_back_to_proxy(self) -> bool:
         """Whether a full cluster leads to proxy mode. With v3 discovery, it is not the default."""
-        v = self.values
-        applies = v["discovery"] or (v["discovery_token"] and "discovery_fallback" in self.given)
-        return bool(applies) and v["discovery_fallback"] == "proxy"
+        values = self.values
+        applies = values["discovery"] or (
+            values["discovery_token"] and "discovery_fallback" in self.given
+        )
+        return bool(applies) and values["discovery_fallback"] == "proxy"
 
     @property
     def lacks_advertised_urls(self) -> bool:
@@ -118,7 +120,9 @@ def read(
 def convert(given: Settings) -> ParsedFlags:
     """Parse the result of `read`, or the config file that it names. Raises OptionError."""
     if "help" in given or "version" in given:
-        return ParsedFlags({}, frozenset(), "help" in given, "version" in given)
+        return ParsedFlags(
+            {}, frozenset(), wants_help="help" in given, wants_version="version" in given
+        )
     if "config-file" in given:
         in_file, unknown = read_file(Path(given["config-file"].text))
         return replace(_collect(in_file), unknown=unknown)
@@ -131,6 +135,7 @@ def convert(given: Settings) -> ParsedFlags:
 def _collect(given: Settings) -> ParsedFlags:
     values = {BY_NAME[name].field: BY_NAME[name].value(*setting) for name, setting in given.items()}
     fields = frozenset(values)
+    # Copy each value to its option's older name. If both are set, they must agree.
     for name, value, origin in list(_by_newer_names(given, values)):
         if values.setdefault(BY_NAME[name].field, value) != value:
             raise OptionError(f"{origin} contradicts {given[name].origin}", "remove one of them")
@@ -158,40 +163,42 @@ def read_file(path: Path) -> tuple[Settings, tuple[str, ...]]:
         raise OptionError(f"{path}: invalid YAML: {error}") from error
     if not isinstance(content, dict):
         raise OptionError(f"{path}: expected a YAML mapping")
-    found: dict[str, Any] = {}
+    by_key: dict[str, Any] = {}
     for key, value in content.items():
         if key in _SECTIONS:
             if value and not isinstance(value, dict):
                 raise OptionError(f"{path}: {key}: expected a YAML mapping")
-            found |= {_SECTIONS[key] + name: item for name, item in (value or {}).items()}
+            by_key |= {_SECTIONS[key] + name: item for name, item in (value or {}).items()}
         elif key == "discovery-config":
-            found |= _discovery_settings(value)
+            by_key |= _discovery_settings(value)
         elif key == "proxy" and isinstance(value, bool):  # YAML reads `on` and `off` as booleans
-            found[key] = "on" if value else "off"
+            by_key[key] = "on" if value else "off"
         else:
-            found[str(key)] = value
-    options = {name: BY_NAME.get(_FILE_NAMES.get(name, name)) for name in found}
-    given = {
-        option.name: Setting(_as_text(found[name]), f"{path}: {name}")
-        for name, option in options.items()
-        if option is not None
-        and found[name] is not None
-        and not (option.blank_in_file and found[name] == "")
-    }
+            by_key[str(key)] = value
+    options = {name: BY_NAME.get(_FILE_NAMES.get(name, name)) for name in by_key}
+    given: Settings = {}
+    for name, option in options.items():
+        if option is None or by_key[name] is None:
+            continue
+        selects_default = option.blank_in_file and by_key[name] == ""
+        if not selects_default:
+            given[option.name] = Setting(_as_text(by_key[name]), f"{path}: {name}")
     return given, tuple(name for name, option in options.items() if not option)
 
 
 def _discovery_settings(section: Any) -> dict[str, Any]:
     """Flatten the nested section for v3 discovery. Its durations may be numbers of nanoseconds."""
-    found: dict[str, Any] = {}
-    for key, value in section.items() if isinstance(section, dict) else ():
+    by_key: dict[str, Any] = {}
+    if not isinstance(section, dict):
+        return by_key
+    for key, value in section.items():
         if isinstance(value, dict):
-            found |= _discovery_settings(value)
+            by_key |= _discovery_settings(value)
         elif str(key).endswith(("-timeout", "-time")) and isinstance(value, int):
-            found[f"discovery-{key}"] = f"{value}ns"
+            by_key[f"discovery-{key}"] = f"{value}ns"
         else:
-            found[f"discovery-{key}"] = value
-    return found
+            by_key[f"discovery-{key}"] = value
+    return by_key
 
 
 def _as_text(value: Any) -> str:

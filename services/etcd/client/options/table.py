@@ -37,12 +37,12 @@ def names(raw: str) -> frozenset[str]:
 
 def origins(raw: str) -> frozenset[str]:
     """Parse comma-separated CORS origins: URLs without a path, or `*`."""
-    found = names(raw)
-    for one in found - {"*"}:
-        parts = urlsplit(one)
+    given = names(raw)
+    for origin in given - {"*"}:
+        parts = urlsplit(origin)
         if parts.scheme not in ("http", "https") or not parts.netloc or parts.path:
-            raise ValueError(f"{one} is not of the form http://host:port")
-    return found
+            raise ValueError(f"{origin} is not of the form http://host:port")
+    return given
 
 
 def json_object(raw: str) -> Mapping[str, Any]:

@@ -74,17 +74,19 @@ class WriterPool:
     """A pool of tasks that write random keys under a prefix, sharing a few connections."""
 
     def __init__(self, clients: list[Client], prefix: bytes, sizes: tuple[int, int]) -> None:
+        """Create the pool. `sizes` has the bytes of a key without its prefix, and of a value."""
+        key_bytes, value_bytes = sizes
         self._clients = clients
         self._prefix = prefix
-        self._sizes = sizes
-        self._value = bytes(sizes[1])
+        self._key_bytes = key_bytes
+        self._value = bytes(value_bytes)
         self.stats = RequestStats()
 
     async def write(self, queue: asyncio.Queue[int | None], index: int) -> None:
         """Write one key per item in the queue, until the item is None."""
         client = self._clients[index % len(self._clients)]
         while await queue.get() is not None:
-            key = self._prefix + secrets.token_bytes(8).ljust(self._sizes[0], b"\0")
+            key = self._prefix + secrets.token_bytes(8).ljust(self._key_bytes, b"\0")
             started = time.perf_counter()
             try:
                 await client.kv.put(key, self._value)
@@ -113,7 +115,7 @@ async def perf(ctx: CommandContext) -> int:
     prefix = ctx.invocation.get_string("prefix").encode()
     async with _clients(ctx, load.writers) as clients, stop_signal([signal.SIGINT]) as stopped:
         await _must_be_empty(clients[0], prefix, "'etcdctl del --prefix {}'")
-        writers = WriterPool(clients, prefix, (256, 1024))
+        writers = WriterPool(clients, prefix, sizes=(256, 1024))
         took = await writers.run(load.writers, _at_fixed_rate(load, stopped))
         await _clean_up(ctx, clients[0], prefix)
     lines, passed = verdict(writers.stats, took, load.rate)
@@ -134,7 +136,7 @@ async def datascale(ctx: CommandContext) -> int:
             f"Start data scale check for work load [{load.keys} key-value pairs, 1024 bytes per "
             f"key-value, {load.writers} concurrent clients]."
         )
-        writers = WriterPool(clients, prefix, (512, 512))
+        writers = WriterPool(clients, prefix, sizes=(512, 512))
         await writers.run(load.writers, _fixed_count(load.keys, stopped))
         after = await _resident_memory(ctx, endpoint, "after")
         await _clean_up(ctx, clients[0], prefix)
@@ -164,33 +166,34 @@ async def _clients(ctx: CommandContext, writers: int) -> AsyncIterator[list[Clie
 async def _at_fixed_rate(load: PerfWorkload, stopped: asyncio.Event) -> AsyncIterator[int]:
     """Yield one item per write at the workload's rate. A backlog beyond one second is dropped."""
     loop = asyncio.get_running_loop()
-    started = last = loop.time()
-    shown = 0
+    started = loop.time()
+    last_tick = started
+    shown_seconds = 0
     backlog = 0.0
     while (now := loop.time()) < started + load.seconds and not stopped.is_set():
-        backlog = min(backlog + (now - last) * load.rate, load.rate * 1.0)
-        last = now
+        backlog = min(backlog + (now - last_tick) * load.rate, float(load.rate))
+        last_tick = now
         while backlog >= 1:
             backlog -= 1
             yield 0
-        shown = _progress(shown, int(now - started), load.seconds)
+        shown_seconds = _progress(shown_seconds, int(now - started), load.seconds)
         await asyncio.sleep(TICK_S)
 
 
 async def _fixed_count(keys: int, stopped: asyncio.Event) -> AsyncIterator[int]:
-    shown = 0
+    shown_percent = 0
     for index in range(keys):
         if stopped.is_set():
             return
         yield index
-        shown = _progress(shown, index * 100 // keys, 100)
+        shown_percent = _progress(shown_percent, index * 100 // keys, 100)
 
 
-def _progress(shown: int, now: int, end: int) -> int:
-    """Print the percentage done if it changed and stderr is a terminal. Return `now`."""
-    if now != shown and sys.stderr.isatty():
-        print(f"\r{now * 100 // end:3d} %", end="", file=sys.stderr, flush=True)
-    return now
+def _progress(shown: int, done: int, total: int) -> int:
+    """Print the percentage done if it changed and stderr is a terminal. Return `done`."""
+    if done != shown and sys.stderr.isatty():
+        print(f"\r{done * 100 // total:3d} %", end="", file=sys.stderr, flush=True)
+    return done
 
 
 async def _must_be_empty(client: Client, prefix: bytes, command_template: str) -> None:
