@@ -15,6 +15,7 @@ from services.etcd.client.options.table import BY_NAME
 from services.lib.cli.durations import duration
 
 DEFAULT_QUOTA = 2 << 30
+_UNLIMITED_SNAPSHOTS = 1 << 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,11 +81,13 @@ class Config:
     def peer_listeners(self) -> dict[str, bool]:
         """The peer URLs to bind, and for each whether it also serves the same URL without TLS."""
         urls = self.listen_peer_urls
-        return {
-            url: url.startswith("https:") and url.replace("s:", ":", 1) in urls
-            for url in urls
-            if url.replace("http:", "https:", 1) not in set(urls) - {url}
-        }
+        listeners = {}
+        for url in urls:
+            with_tls = url.replace("http:", "https:", 1)
+            if with_tls != url and with_tls in urls:
+                continue  # The listener of the https URL serves this one too.
+            listeners[url] = url.startswith("https:") and url.replace("https:", "http:", 1) in urls
+        return listeners
 
     @property
     def uses_discovery(self) -> bool:
@@ -94,37 +97,37 @@ class Config:
 
 def configure(parsed: ParsedFlags) -> Config:
     """Validate the parsed flags and build the configuration. Raises OptionError."""
-    v = parsed.values
-    rules.check(v)
-    name = v["name"]
-    advertised = v["initial_advertise_peer_urls"]
+    values = parsed.values
+    rules.check(values)
+    name = values["name"]
+    advertised = values["initial_advertise_peer_urls"]
     return Config(
         name=name,
-        data_dir=Path(v["data_dir"] or f"{name}.etcd").absolute(),
-        wal_dir=Path(v["wal_dir"]).absolute() if v["wal_dir"] else None,
-        listen_client_urls=v["listen_client_urls"],
-        listen_client_http_urls=v["listen_client_http_urls"],
-        listen_peer_urls=v["listen_peer_urls"],
-        listen_metrics_urls=v["listen_metrics_urls"],
-        advertise_client_urls=v["advertise_client_urls"],
+        data_dir=Path(values["data_dir"] or f"{name}.etcd").absolute(),
+        wal_dir=Path(values["wal_dir"]).absolute() if values["wal_dir"] else None,
+        listen_client_urls=values["listen_client_urls"],
+        listen_client_http_urls=values["listen_client_http_urls"],
+        listen_peer_urls=values["listen_peer_urls"],
+        listen_metrics_urls=values["listen_metrics_urls"],
+        advertise_client_urls=values["advertise_client_urls"],
         advertise_peer_urls=advertised,
         initial_cluster=(
-            rules.parse_cluster(v["initial_cluster"])
+            rules.parse_cluster(values["initial_cluster"])
             if "initial_cluster" in parsed.given
             else {name or BY_NAME["name"].default: advertised}
         ),
-        token=v["discovery"] or v["discovery_token"] or v["initial_cluster_token"],
-        join_existing=v["initial_cluster_state"] == "existing",
+        token=values["discovery"] or values["discovery_token"] or values["initial_cluster_token"],
+        join_existing=values["initial_cluster_state"] == "existing",
         falls_back_to_proxy=parsed.falls_back_to_proxy,
-        heartbeat=v["heartbeat_interval"] / 1000,
-        election=v["election_timeout"] / 1000,
-        snapshot_count=max(1, v["snapshot_count"]),
-        max_snapshots=v["max_snapshots"] or 1 << 30,
-        quota=v["quota_backend_bytes"] or DEFAULT_QUOTA,
-        compaction=_compaction(v["auto_compaction_mode"], v["auto_compaction_retention"]),
-        client_tls=_tls(v, "", "client_crl_file"),
-        peer_tls=_tls(v, "peer_", "peer_crl_file"),
-        extra=v,
+        heartbeat=values["heartbeat_interval"] / 1000,
+        election=values["election_timeout"] / 1000,
+        snapshot_count=max(1, values["snapshot_count"]),
+        max_snapshots=values["max_snapshots"] or _UNLIMITED_SNAPSHOTS,
+        quota=values["quota_backend_bytes"] or DEFAULT_QUOTA,
+        compaction=_compaction(values["auto_compaction_mode"], values["auto_compaction_retention"]),
+        client_tls=_tls(values, "", "client_crl_file"),
+        peer_tls=_tls(values, "peer_", "peer_crl_file"),
+        extra=values,
     )
 
 
@@ -141,16 +144,17 @@ def _compaction(mode: str, retention: str) -> Compaction:
         raise OptionError(f"--auto-compaction-retention {retention!r}: {error}") from None
 
 
-def _tls(v: Mapping[str, Any], prefix: str, crl: str) -> TlsFiles:
+def _tls(values: Mapping[str, Any], prefix: str, crl_field: str) -> TlsFiles:
+    """Return the TLS settings for peers if `prefix` is "peer_", or for clients if it is empty."""
     side = "peer" if prefix else "client"
     return TlsFiles(
-        certificate=v[f"{prefix}cert_file"],
-        key=v[f"{prefix}key_file"],
-        client_auth=v[f"{prefix}client_cert_auth"],
-        trusted_ca=v[f"{prefix}trusted_ca_file"],
-        crl=v[crl],
-        allowed_common_names=tuple(sorted(v["peer_cert_allowed_cn"])) if prefix else (),
-        allowed_hosts=tuple(sorted(v[f"{side}_cert_allowed_hostname"])),
-        dial_certificate=v["peer_client_cert_file"] if prefix else "",
-        dial_key=v["peer_client_key_file"] if prefix else "",
+        certificate=values[f"{prefix}cert_file"],
+        key=values[f"{prefix}key_file"],
+        client_auth=values[f"{prefix}client_cert_auth"],
+        trusted_ca=values[f"{prefix}trusted_ca_file"],
+        crl=values[crl_field],
+        allowed_common_names=tuple(sorted(values["peer_cert_allowed_cn"])) if prefix else (),
+        allowed_hosts=tuple(sorted(values[f"{side}_cert_allowed_hostname"])),
+        dial_certificate=values["peer_client_cert_file"] if prefix else "",
+        dial_key=values["peer_client_key_file"] if prefix else "",
     )

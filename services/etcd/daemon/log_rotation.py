@@ -41,19 +41,19 @@ def read_rotation(settings: Mapping[str, Any]) -> Rotation:
     """Validate the JSON object of --log-rotation-config-json. Raises OptionError."""
     numbers = {name: settings.get(name, 0) for name in ("maxsize", "maxage", "maxbackups")}
     switches = {name: settings.get(name, False) for name in ("localtime", "compress")}
-    for found, kind, expected in (
+    for values, kind, expected in (
         (numbers, int, "a non-negative integer"),
         (switches, bool, "true or false"),
     ):
-        for name, value in found.items():
+        for name, value in values.items():
             if type(value) is not kind or value < 0:
                 raise OptionError(f"--log-rotation-config-json: {name} must be {expected}")
     return Rotation(
-        (numbers["maxsize"] or _DEFAULT_SIZE) * _MEBIBYTE,
-        numbers["maxage"],
-        numbers["maxbackups"],
-        switches["localtime"],
-        switches["compress"],
+        size=(numbers["maxsize"] or _DEFAULT_SIZE) * _MEBIBYTE,
+        days=numbers["maxage"],
+        files=numbers["maxbackups"],
+        local_time=switches["localtime"],
+        compress=switches["compress"],
     )
 
 
@@ -79,10 +79,11 @@ class RotatedFile(logging.handlers.RotatingFileHandler):
         rotated = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
         with contextlib.suppress(FileNotFoundError):  # the file was deleted externally
             self._path.rename(rotated)
-        full, self.stream = self.stream, self._open()
-        if full is not None:
-            os.fchmod(self.stream.fileno(), os.fstat(full.fileno()).st_mode & 0o777)
-            full.close()
+        old_stream = self.stream
+        self.stream = self._open()
+        if old_stream is not None:
+            os.fchmod(self.stream.fileno(), os.fstat(old_stream.fileno()).st_mode & 0o777)
+            old_stream.close()
         # Compression can take seconds and must not block logging.
         self.cleanup_thread = threading.Thread(
             target=self._clean_up, args=(now.replace(tzinfo=None),), name="old logs", daemon=True
@@ -104,18 +105,18 @@ class RotatedFile(logging.handlers.RotatingFileHandler):
                 _compress(path)
 
     def _rotated_files(self) -> list[tuple[datetime, Path]]:
-        start = f"{self._path.stem}-"
-        end = self._path.suffix
-        found: list[tuple[datetime, Path]] = []
+        prefix = f"{self._path.stem}-"
+        suffix = self._path.suffix
+        rotated: list[tuple[datetime, Path]] = []
         for path in self._path.parent.iterdir():
             name = path.name.removesuffix(".gz")
-            if name.startswith(start) and name.endswith(end):
-                stamp = name[len(start) : len(name) - len(end)]
+            if name.startswith(prefix) and name.endswith(suffix):
+                stamp = name[len(prefix) : len(name) - len(suffix)]
                 try:
-                    found.append((datetime.strptime(stamp, f"{_STAMP}.%f"), path))
+                    rotated.append((datetime.strptime(stamp, f"{_STAMP}.%f"), path))
                 except ValueError:
                     continue  # not a rotated log file
-        return found
+        return rotated
 
 
 def _compress(path: Path) -> None:

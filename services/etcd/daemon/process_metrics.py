@@ -28,6 +28,9 @@ _ALWAYS_ZERO = (
 )  # fmt: skip
 _NO_GO = "Always zero: this implementation has no Go runtime."
 _KIBIBYTE = 1024
+# The columns of /proc/net/dev that count bytes. Column 0 is the interface's name.
+_RECEIVED_COLUMN = 1
+_SENT_COLUMN = 9
 
 
 def register(registry: Registry) -> None:
@@ -40,8 +43,8 @@ def register(registry: Registry) -> None:
     registry.families += (
         Family("process_cpu_seconds_total", COUNTER, "User and system CPU time used.", lambda: sum(os.times()[:2])),
         Family("process_start_time_seconds", GAUGE, "Start time of the process, in Unix seconds.", lambda: start_time),
-        Family("process_network_receive_bytes_total", COUNTER, "Bytes received on all network interfaces.", lambda: _network_bytes(1)),
-        Family("process_network_transmit_bytes_total", COUNTER, "Bytes sent on all network interfaces.", lambda: _network_bytes(9)),
+        Family("process_network_receive_bytes_total", COUNTER, "Bytes received on all network interfaces.", lambda: _network_bytes(_RECEIVED_COLUMN)),
+        Family("process_network_transmit_bytes_total", COUNTER, "Bytes sent on all network interfaces.", lambda: _network_bytes(_SENT_COLUMN)),
         Family("process_resident_memory_bytes", GAUGE, "Resident memory.", lambda: _memory("VmRSS")),
         Family("process_virtual_memory_bytes", GAUGE, "Virtual memory.", lambda: _memory("VmSize")),
         Family("process_virtual_memory_max_bytes", GAUGE, "Virtual memory limit.", lambda: _limit(resource.RLIMIT_AS)),
@@ -78,12 +81,12 @@ def _memory(field: str) -> int:
 
 
 def _limit(kind: int) -> float:
-    limit = resource.getrlimit(kind)[0]
-    return limit if limit != resource.RLIM_INFINITY else 2.0**64
+    soft, _hard = resource.getrlimit(kind)
+    return soft if soft != resource.RLIM_INFINITY else 2.0**64
 
 
 def _network_bytes(column: int) -> float:
-    rows = Path("/proc/self/net/dev").read_text().splitlines()[2:]
+    rows = Path("/proc/self/net/dev").read_text().splitlines()[2:]  # After two header lines.
     return sum(int(row.replace(":", " ").split()[column]) for row in rows)
 
 

@@ -29,9 +29,9 @@ async def alarm_disarm(ctx: CommandContext) -> None:
     """Clear all alarms."""
     ctx.arguments(0, "alarm disarm command accepts no arguments")
     async with ctx.client() as client:
-        found = await client.call(methods.ALARM_LIST, _LIST_ALARMS)
+        active = await client.call(methods.ALARM_LIST, _LIST_ALARMS)
         cleared = pb.AlarmResponse()
-        for alarm in found.alarms:
+        for alarm in active.alarms:
             request = pb.AlarmRequest(
                 action=pb.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
             )

@@ -37,7 +37,9 @@ class Replica:
 
     async def copy(self) -> int:
         """Copy the existing keys, and return their revision."""
-        revision = (await self._source.kv.do(Get(b"\0", limit=1, count_only=True))).header.revision
+        # The key is arbitrary: the read only serves to learn the current revision.
+        probe = await self._source.kv.do(Get(b"\0", limit=1, count_only=True))
+        revision = probe.header.revision
         async for kv in self._all(revision):
             await self._destination.kv.put(self._renamed(kv.key), kv.value)
             self.total += 1
@@ -48,21 +50,21 @@ class Replica:
         async with self._source.watch(self._prefix, prefix=True, start_revision=revision) as watch:
             async for batch in watch:
                 for events in by_revision(batch.events):
-                    size = max_txn_ops or len(events)
-                    for start in range(0, len(events), size):
-                        ops = self._ops(events[start : start + size])
+                    ops_per_txn = max_txn_ops or len(events)
+                    for start in range(0, len(events), ops_per_txn):
+                        ops = self._ops(events[start : start + ops_per_txn])
                         await self._destination.kv.do(Txn().then(*ops))
 
     async def _all(self, revision: int) -> AsyncIterator[KeyValue]:
         """Yield all keys under the prefix at `revision`, fetched in pages."""
-        start, end = key_range(self._prefix, b"", True, False)
+        start, end = key_range(self._prefix, b"", prefix=True, from_key=False)
         while True:
             page = await self._source.kv.do(Get(start, end, limit=PAGE_SIZE, revision=revision))
             for kv in page.kvs:
                 yield kv
             if not page.more:
                 return
-            start = page.kvs[-1].key + b"\0"
+            start = page.kvs[-1].key + b"\0"  # The smallest key after the last one.
 
     def _ops(self, events: Iterable[Event]) -> Iterator[Put | Delete]:
         for event in events:

@@ -17,23 +17,23 @@ _NO_URLS = "member peer urls not provided"
 async def add(ctx: CommandContext) -> None:
     """Add a member, and print the environment variables to start it with."""
     args = ctx.invocation.args
-    text = ctx.invocation.get_string("peer-urls")
+    urls_text = ctx.invocation.get_string("peer-urls")
     if not args:
         raise bad_args("member name not provided")
     if len(args) > 1:
-        urls = [each for each in args if each.lower().startswith("http")]
+        urls = [arg for arg in args if arg.lower().startswith("http")]
         suggestion = "".join(f", did you mean --peer-urls={url}" for url in urls)
         raise bad_args(f"too many arguments{suggestion}")
-    if not text:
+    if not urls_text:
         raise bad_args(_NO_URLS)
     request = pb.MemberAddRequest(
-        peerURLs=peer_urls(text), isLearner=ctx.invocation.get_bool("learner")
+        peerURLs=peer_urls(urls_text), isLearner=ctx.invocation.get_bool("learner")
     )
     async with ctx.client() as client:
         response = await client.call(methods.MEMBER_ADD, request)
     ctx.show(response)
     if ctx.is_simple:
-        _show_settings(ctx, response, args[0], text)
+        _show_settings(ctx, response, args[0], urls_text)
 
 
 def _show_settings(

@@ -94,9 +94,13 @@ def _range(ctx: CommandContext, args: Sequence[str]) -> tuple[bytes, bytes]:
     if prefix and from_key and (not key or len(args) == 1):
         raise bad_args("--from-key and --prefix flags are mutually exclusive")
     if not key:
-        return ALL_FROM, ALL_FROM if prefix or from_key else b""
+        end = ALL_FROM if prefix or from_key else b""
+        return ALL_FROM, end
     if len(args) == 1:
-        return key, prefix_end(key) if prefix else ALL_FROM if from_key else b""
+        if prefix:
+            return key, prefix_end(key)
+        end = ALL_FROM if from_key else b""
+        return key, end
     if prefix:
         raise bad_args("unexpected endkey argument with --prefix flag")
     if from_key:

@@ -69,6 +69,7 @@ async def _fetch(client: Client, part: Path, timeout: float | None) -> None:
         async for chunk in client.maintenance.snapshot(timeout=timeout):
             file.write(chunk.blob)
             size += len(chunk.blob)
+            # The last bytes so far may be the checksum, so they are held back from the digest.
             tail += chunk.blob
             digest.update(tail[:-DIGEST_SIZE])
             tail = tail[-DIGEST_SIZE:]
@@ -92,12 +93,12 @@ async def status(ctx: CommandContext) -> None:
     _must_exist(path, "stat")
     assert ctx.format is not None, "an unknown format is rejected before the file is read"
     try:
-        found = read_status(path)
+        summary = read_status(path)
     except StrakeError as error:
         raise CtlError(
             error.message, ExitCode.ERROR, error.advice, command=error.command
         ) from error
-    ctx.show(SnapshotStatus(found.hash, found.revision, found.keys, found.size))
+    ctx.show(SnapshotStatus(summary.hash, summary.revision, summary.keys, summary.size))
 
 
 async def restore(ctx: CommandContext) -> None:
@@ -112,10 +113,10 @@ async def restore(ctx: CommandContext) -> None:
     if bool(bump) != invocation.get_bool("mark-compacted"):
         raise bad_args("--mark-compacted required if --revision-bump > 0")
     path = Path(invocation.args[0])
-    wal = invocation.get_string("wal-dir")
+    wal_dir = invocation.get_string("wal-dir")
     target = Target(
         Path(invocation.get_string("data-dir") or f"{invocation.get_string('name')}.etcd"),
-        Path(wal).absolute() if wal else None,
+        Path(wal_dir).absolute() if wal_dir else None,
         invocation.get_string("name"),
         invocation.get_string("initial-cluster"),
         invocation.get_string("initial-cluster-token"),

@@ -57,10 +57,10 @@ def _read_section(ctx: CommandContext, prompt: str, parse: Callable[[str], T]) -
     """Read and parse lines up to an empty line. Each line is parsed before the next is read."""
     if ctx.invocation.get_bool("interactive"):
         ctx.println(prompt)
-    found = []
+    parsed = []
     while line := lines.read_line().strip():
-        found.append(parse(line))
-    return tuple(found)
+        parsed.append(parse(line))
+    return tuple(parsed)
 
 
 def request(line: str) -> Get | Put | Delete:
@@ -101,15 +101,16 @@ def compare(line: str) -> Compare:
 
 def _split_comparison(line: str, target: str, rest: str) -> tuple[bytes, str, bytes]:
     """Parse `"key") = "value"` into key, operator and value."""
+    # The error message shows the parts that could be parsed.
     key = b""
     operator = ""
     value = b""
     try:
-        key, left = unquote(rest.lstrip().encode(errors="surrogateescape"))
-        found = re.match(rb"\)\s*(\S+)\s*", left)
-        if found is not None:
-            operator = found[1].decode(errors="surrogateescape")
-            value, _ = unquote(left[found.end() :])
+        key, after_key = unquote(rest.lstrip().encode(errors="surrogateescape"))
+        match = re.match(rb"\)\s*(\S+)\s*", after_key)
+        if match is not None:
+            operator = match[1].decode(errors="surrogateescape")
+            value, _ = unquote(after_key[match.end() :])
             return key, operator, value
     except GoError:
         pass

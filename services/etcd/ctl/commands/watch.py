@@ -68,9 +68,9 @@ def parse_watch_args(invocation: Invocation, env: Mapping[str, str]) -> WatchArg
     """Build the parameters for a `watch` command line. Raises CtlError for invalid arguments."""
     key = env.get(ENV_KEY, "")
     range_end = env.get(ENV_RANGE_END, "")
-    split = len(invocation.args) if invocation.dash is None else invocation.dash
-    keys = invocation.args[:split]
-    program = invocation.args[split:]
+    program_start = len(invocation.args) if invocation.dash is None else invocation.dash
+    keys = invocation.args[:program_start]
+    program = invocation.args[program_start:]
     if invocation.dash is not None and not program:
         raise bad_args(f"{BAD_COUNT} (found separator --, but no commands)")
     if key and keys:
@@ -80,13 +80,13 @@ def parse_watch_args(invocation: Invocation, env: Mapping[str, str]) -> WatchArg
     if not keys:
         raise bad_args(BAD_COUNT)
     return WatchArgs(
-        arg_bytes(keys[0]),
-        arg_bytes(keys[1]) if len(keys) == 2 else b"",
-        invocation.get_bool("prefix"),
-        invocation.get_int("rev"),
-        invocation.get_bool("prev-kv"),
-        invocation.get_bool("progress-notify"),
-        program,
+        key=arg_bytes(keys[0]),
+        range_end=arg_bytes(keys[1]) if len(keys) == 2 else b"",
+        prefix=invocation.get_bool("prefix"),
+        start_revision=invocation.get_int("rev"),
+        prev_kv=invocation.get_bool("prev-kv"),
+        progress_notify=invocation.get_bool("progress-notify"),
+        program=program,
     )
 
 
@@ -116,12 +116,14 @@ async def _interactive(ctx: CommandContext) -> None:
     printers: list[asyncio.Task[None]] = []
     async with ctx.client_without_timeout() as client:
         try:
-            while not isinstance(line := await inbox.get(), CtlError):
+            while True:
+                line = await inbox.get()
+                if isinstance(line, CtlError):  # The input has ended, or a program has failed.
+                    raise line
                 args = _command(ctx, client, line)
                 if args is not None:
                     printing = _print(ctx, args.start(client), args.program)
                     printers.append(asyncio.create_task(_reporting_errors(inbox, printing)))
-            raise line
         finally:
             await tasks.cancel(*printers)
 

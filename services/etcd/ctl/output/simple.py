@@ -126,7 +126,9 @@ def _(response: pb.LeaseTimeToLiveResponse, context: RenderContext) -> Lines:
         f"lease {response.ID:016x} granted with TTL({response.grantedTTL}s), "
         f"remaining({response.TTL}s)"
     ).encode()
-    yield line + (b", attached keys([%b])" % b" ".join(response.keys) if context.keys else b"")
+    if context.keys:
+        line += b", attached keys([%b])" % b" ".join(response.keys)
+    yield line
 
 
 @_render.register
@@ -145,7 +147,8 @@ def _(response: pb.LeaseLeasesResponse, context: RenderContext) -> Lines:
 @_render.register(SnapshotHash)
 @_render.register(SnapshotStatus)
 def _(response: object, context: RenderContext) -> Lines:
-    for row in rows_of(response)[1]:
+    _headings, rows = rows_of(response)
+    for row in rows:
         yield ", ".join(row)
 
 

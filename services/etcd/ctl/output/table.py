@@ -126,14 +126,11 @@ def draw(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
         for column, title in enumerate(titles)
     ]
     rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
-    lines = [
-        rule,
-        _line(_centred(title, width) for title, width in zip(titles, widths, strict=True)),
-    ]
-    lines.append(rule)
+    header = _line(_centred(title, width) for title, width in zip(titles, widths, strict=True))
+    lines = [rule, header, rule]
     for row in wrapped:
-        for index in range(max(len(cell) for cell in row)):
-            cells = (cell[index] if index < len(cell) else "" for cell in row)
+        for line_number in range(max(len(cell) for cell in row)):
+            cells = (cell[line_number] if line_number < len(cell) else "" for cell in row)
             lines.append(
                 _line(f"{text:>{width}}" for text, width in zip(cells, widths, strict=True))
             )
@@ -159,6 +156,8 @@ def wrap(text: str) -> list[str]:
     """
     words = text.replace("\n", " ").split(" ")
     limit = max(MAX_WIDTH, *(len(word) for word in words))
+    # If a line begins with word i, costs[i] is the lowest cost of the text from there on, and
+    # ends[i] is the first word of the next line in that layout.
     costs = [0] * (len(words) + 1)
     ends = [0] * len(words)
     for start in reversed(range(len(words))):

@@ -102,7 +102,11 @@ def _setting(invocation: Invocation, name: str) -> str:
 
 
 def _v3_variable(invocation: Invocation, variable: str) -> str:
-    """The commands of both APIs share v3's TLS files, and without `ETCDCTL_API` its user too."""
+    """Return a variable of the v3 command line, or "" if v2 does not use it.
+
+    v2 always uses v3's TLS variables. It uses v3's user and password only if `ETCDCTL_API` is
+    unset.
+    """
     is_shared = variable in _TLS_VARIABLES or not invocation.env.get(API_VARIABLE)
     return invocation.env.get(variable, "") if is_shared else ""
 
@@ -122,7 +126,7 @@ def endpoints_of(invocation: Invocation) -> list[str]:
         return discovered
     given = (_setting(invocation, name) for name in ("endpoints", "endpoint", "peers"))
     text = next(filter(None, given), DEFAULT_ENDPOINTS)
-    return [_url(each.strip()) for each in text.split(",") if each.strip()]
+    return [_url(endpoint.strip()) for endpoint in text.split(",") if endpoint.strip()]
 
 
 def _discover(invocation: Invocation) -> list[str]:
@@ -148,7 +152,9 @@ def _url(endpoint: str) -> str:
         parts = urlsplit(url)
     except ValueError as error:
         raise CommandError(f"{problem}: {error}") from error
-    port = parts.netloc.rpartition("@")[2].rpartition("]")[2].partition(":")[2]
+    host_and_port = parts.netloc.rpartition("@")[2]
+    without_ipv6_address = host_and_port.rpartition("]")[2]
+    port = without_ipv6_address.partition(":")[2]
     if port and not port.isdecimal():
         raise CommandError(f'{problem}: invalid port ":{port}" after host')
     return url

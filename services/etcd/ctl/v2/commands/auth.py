@@ -15,7 +15,7 @@ def enable(invocation: Invocation) -> None:
     """Enable authentication."""
     invocation.expect_args(0)
     auth = connect_auth(invocation)
-    # Scripts get upstream's output.
+    # Warn only on a terminal, so that scripts get exactly upstream's output.
     warns = sys.stderr.isatty() and _guest_gets_all_keys(auth)
     auth.set_enabled(True)
     print_out("Authentication Enabled")

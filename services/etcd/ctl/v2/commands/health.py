@@ -41,7 +41,12 @@ def _check_cluster(invocation: Invocation, *, forever: bool) -> ExitCode:
     timeout = 2 * invocation.get_duration("total-timeout")
     while True:
         healthy = [_check_member(cluster.transport, member, timeout) for member in members]
-        state = "healthy" if all(healthy) else "degraded" if any(healthy) else "unavailable"
+        if all(healthy):
+            state = "healthy"
+        elif any(healthy):
+            state = "degraded"
+        else:
+            state = "unavailable"
         print_out(f"cluster is {state}")
         if not forever:
             return ExitCode.OK if all(healthy) else ExitCode.UNHEALTHY

@@ -77,7 +77,7 @@ def _permissions_of(invocation: Invocation) -> Permissions:
     if canonical_path(path) != path:
         raise CommandError(f"Not canonical path; please use `--path={canonical_path(path)}`")
     read, write, both = map(invocation.get_bool, ("read", "write", "readwrite"))
-    if read + write + both != 1:
+    if (read, write, both).count(True) != 1:
         raise CommandError("Please specify exactly one of --read, --write or --readwrite")
     return Permissions([path] if read or both else [], [path] if write or both else [])
 

@@ -70,10 +70,11 @@ def key_and_command(invocation: Invocation) -> tuple[str, Sequence[str]]:
     """Split the arguments of `exec-watch`.
 
     The documented form is `KEY -- COMMAND`. Upstream also takes `-- KEY -- COMMAND`, and without a
-    separator it expects the key last. We do too, unless only the second word names a program.
+    separator it expects the key last. So does this, except when the second word is a program and
+    the first is not: then the key comes first.
     """
     args = list(invocation.args)
-    separated = bool(invocation.dash)
+    separated = bool(invocation.dash)  # `dash` is 0 if the first `--` comes before the key.
     if not separated and args[1:2] == ["--"]:
         separated = True
         del args[1]
