@@ -9,6 +9,11 @@ from services.etcmerge import merge
 from services.etcmerge.machine import LocalFiles
 from services.lib.errors import StrakeError
 
+# The priorities of the kernel's log.
+_ERROR = 3
+_WARNING = 4
+_INFO = 6
+
 
 def _log(priority: int, message: str) -> None:
     # The kernel limits the rate for each open file, so every line opens it again.
@@ -25,12 +30,12 @@ def main() -> int:
         with machine.locked():
             outcome = merge.merge(machine, at_boot=True)
     except StrakeError as error:
-        _log(3, error.message)
+        _log(_ERROR, error.message)
         return 1
     for message in outcome.messages:
-        _log(6, message)
+        _log(_INFO, message)
     for note in outcome.notes:
-        _log(4, note)
+        _log(_WARNING, note)
     return 0
 
 

@@ -24,6 +24,8 @@ FILES = {GROUP: 4, GSHADOW: 4, SHADOW: 9, PASSWD: 7, SUBUID: 3, SUBGID: 3}
 
 REGULAR_IDS = range(1000, 60001)
 _SYSTEM_IDS = range(999, 100, -1)
+# Positions in a row, whose first field is the name: `core:x:1000:1000:...` or `docker:x:112:core`.
+_PASSWORD = 1
 _ID = 2
 _GID = 3
 _MEMBERS = 3
@@ -41,7 +43,13 @@ class Table:
         self._width = width
 
     def __iter__(self) -> Iterator[Row]:
-        return (row for row in self._lines if len(row) == self._width and row[0][:1] not in "#+-")
+        return (row for row in self._lines if self._is_entry(row))
+
+    def _is_entry(self, row: Row) -> bool:
+        if len(row) != self._width:
+            return False
+        name = row[0]
+        return name != "" and not name.startswith(("#", "+", "-"))  # Comments and NIS lines.
 
     def get(self, name: str) -> Row | None:
         return next((row for row in self if row[0].strip() == name), None)
@@ -95,11 +103,11 @@ def merge(
     merger = _Merger(tables(base), tables(image), tables(local), history)
     before = {path: table.text() for path, table in merger.local.items()}
     merger.run()
-    texts = {
-        path: table.text()
-        for path, table in merger.local.items()
-        if table.text() != before[path] and (path in local or path not in (SUBUID, SUBGID))
-    }
+    texts = {}
+    for path, table in merger.local.items():
+        stays_missing = path in (SUBUID, SUBGID) and path not in local
+        if table.text() != before[path] and not stays_missing:
+            texts[path] = table.text()
     return Result(texts, merger.notes, merger.history)
 
 
@@ -136,25 +144,26 @@ class _Merger:
 
     def _account(self, path: str, row: Row, *, damaged: bool) -> None:
         name = row[0]
-        wanted = row[_ID]
+        wanted_id = row[_ID]
         kind, id_kind = ("user", "UID") if path == PASSWD else ("group", "GID")
         table = self.local[path]
         if existing := table.get(name):
             is_new = self.base[path].get(name) is None
-            if is_new and existing[_ID] != wanted:
+            if is_new and existing[_ID] != wanted_id:
                 self.notes.setdefault(path, []).append(
-                    f"The release adds the {kind} {name} with {id_kind} {wanted}, but your {kind} "
-                    f"{name} with {id_kind} {existing[_ID]} is used in its place."
+                    f"The release adds the {kind} {name} with {id_kind} {wanted_id}, but your "
+                    f"{kind} {name} with {id_kind} {existing[_ID]} is used in its place."
                 )
             return
-        if is_regular(row) and f"{path}:{name}" in self.history.offered and not damaged:
+        removed_locally = is_regular(row) and f"{path}:{name}" in self.history.offered
+        if removed_locally and not damaged:
             return
         new = list(row)
-        if holder := next((other for other in table if other[_ID] == wanted), None):
+        if holder := next((other for other in table if other[_ID] == wanted_id), None):
             new[_ID] = self._free_id(name, REGULAR_IDS if is_regular(row) else _SYSTEM_IDS)
             self.notes.setdefault(path, []).append(
                 f"The release's {kind} {name} got {id_kind} {new[_ID]}, because your {kind} "
-                f"{holder[0]} has {id_kind} {wanted}."
+                f"{holder[0]} has {id_kind} {wanted_id}."
             )
         if path == GROUP:
             new[_MEMBERS] = ""
@@ -166,7 +175,9 @@ class _Merger:
         files = (side[path] for side in (self.local, self.image) for path in (PASSWD, GROUP))
         used = {row[_ID] for table in files for row in table if row[0] != name}
         used |= {row[_GID] for row in self.local[PASSWD]}
-        return next(str(free) for free in (*candidates, *REGULAR_IDS) if str(free) not in used)
+        return next(
+            str(number) for number in (*candidates, *REGULAR_IDS) if str(number) not in used
+        )
 
     def _user_fields(self, row: Row) -> None:
         local = self.local[PASSWD].get(row[0])
@@ -178,15 +189,18 @@ class _Merger:
                 if local[index] == old[index]:
                     local[index] = row[index]
         # The image's GID may belong to another group here, also if passwd itself is the image's.
-        name = next((group[0] for group in self.image[GROUP] if group[_ID] == row[_GID]), "")
-        if local[_GID] == row[_GID] and (group := self.local[GROUP].get(name)):
+        group_name = next((group[0] for group in self.image[GROUP] if group[_ID] == row[_GID]), "")
+        if local[_GID] == row[_GID] and (group := self.local[GROUP].get(group_name)):
             local[_GID] = group[_ID]
 
     def _shadow_entries(self, path: str, shadow: str) -> None:
         for row in self.image[shadow]:
             account = self.local[path].get(row[0])
-            if account and account[1] == "x" and self.local[shadow].get(row[0]) is None:
-                self.local[shadow].add(row if shadow == SHADOW else [*row[:3], account[_MEMBERS]])
+            if account is None or account[_PASSWORD] != "x":  # "x" refers to the shadow file.
+                continue
+            if self.local[shadow].get(row[0]) is None:
+                new = row if shadow == SHADOW else [*row[:_MEMBERS], account[_MEMBERS]]
+                self.local[shadow].add(new)
 
     def _memberships(self) -> None:
         wanted = set(_memberships(self.image))
@@ -195,19 +209,21 @@ class _Merger:
             row = self.local[GROUP].get(group)
             if row is None or self.local[PASSWD].get(user) is None:
                 continue
-            member = user in _members(row)
+            is_member = user in _members(row)
             if (group, user) not in wanted:
-                if member and key not in self.history.own:
-                    member = False
+                # The image dropped the membership. It stays only if the administrator granted it.
+                if is_member and key not in self.history.own:
+                    is_member = False
                     self.history.offered.discard(key)
             elif key not in self.history.offered or (GROUP, group) in self._created:
-                if member and self._groups_changed:
+                # The membership is offered now. If it exists already, it may be a local one.
+                if is_member and self._groups_changed:
                     self.history.own.add(key)
-                member = True
+                is_member = True
             for entry in filter(None, (row, self.local[GSHADOW].get(group))):
-                if member != (user in _members(entry)):
+                if is_member != (user in _members(entry)):
                     others = [name for name in _members(entry) if name != user]
-                    entry[_MEMBERS] = ",".join([*others, user] if member else others)
+                    entry[_MEMBERS] = ",".join([*others, user] if is_member else others)
 
     def _subordinate_ids(self, path: str) -> None:
         table = self.local[path]

@@ -48,7 +48,8 @@ def is_generated(name: str, entry: EtcFile) -> bool:
         return False
     to_source = entry.text.startswith(tuple(f"{top}/" for top in (SHIPPED, *_ANCHORS)))
     if _HASH_LINK.fullmatch(name):
-        return to_source or "/" not in entry.text.removeprefix(f"{STORE}/")
+        within_store = "/" not in entry.text.removeprefix(f"{STORE}/")
+        return to_source or within_store
     return to_source and name.endswith(".pem")
 
 
@@ -70,7 +71,8 @@ def update(
     report = CaStoreReport()
     store = _read_store(machine)
     previous = list(ca_store.read_bundle(_content(machine, BUNDLE)))
-    chosen = _select(machine, base, image, store, {source for source, _ in previous})
+    bundled_paths = {path for path, _ in previous}
+    chosen = _select(machine, base, image, store, bundled_paths)
     report.warnings += [
         f"{SELECTION}: {line} names no CA of this release" for line in chosen.unknown
     ]
@@ -91,7 +93,7 @@ def update(
 
     _write_links(machine, store, sources)
     _write_bundle(machine, sources, report)
-    before = {certificate.fingerprint: source for source, certificate in previous}
+    before = {certificate.fingerprint: path for path, certificate in previous}
     after = {c.fingerprint: source.path for source in sources for c in source.certificates}
     report.trusted = len(after)
     report.added = [path for key, path in after.items() if key not in before]
@@ -124,6 +126,7 @@ def _select(
     store: Mapping[str, EtcFile],
     bundled: Collection[str],
 ) -> selection.CaSelection:
+    """Update the file that lists which shipped CAs are trusted, and return the selection."""
     default = image[SELECTION]
     path = machine.resolve(SELECTION)
     local = machine.read(path)
@@ -163,10 +166,10 @@ def _find(machine: LocalFiles, directories: Iterable[str], report: CaStoreReport
     for directory in directories:
         top = machine.path(directory)
         walk = os.walk(top, followlinks=True)
-        found = (
+        visible_files = (
             f"{parent}/{name}" for parent, _, names in walk for name in names if name[0] != "."
         )
-        for file in sorted(found):
+        for file in sorted(visible_files):
             path = directory + file.removeprefix(str(top))
             if path.lower().endswith(_SUFFIXES):
                 yield path
@@ -199,12 +202,14 @@ def _adopt(
     """Save each certificate that was appended to the bundle by hand in a file of its own."""
     old = ca_store.read_bundle(base[BUNDLE].content if BUNDLE in base else b"")
     known = _fingerprints(sources) | {certificate.fingerprint for _, certificate in old}
-    for source, certificate in previous:
-        key = certificate.fingerprint
-        if source or key in known or legacy.shipped_ca(key) or not certificate.is_valid():
+    for source_path, certificate in previous:
+        fingerprint = certificate.fingerprint
+        if source_path:
+            continue  # It came from a file.
+        if fingerprint in known or legacy.shipped_ca(fingerprint) or not certificate.is_valid():
             continue
-        known.add(key)
-        path = f"{LOCAL}/from-bundle-{key[:16]}.crt"
+        known.add(fingerprint)
+        path = f"{LOCAL}/from-bundle-{fingerprint[:16]}.crt"
         machine.put(path, EtcFile(certificate.pem()))
         report.warnings.append(f"a certificate that was only in {BUNDLE} is now kept in {path}")
         yield Source(path, certificate.pem(), (certificate,))
@@ -213,6 +218,7 @@ def _adopt(
 def _unreachable(
     machine: LocalFiles, previous: Iterable[tuple[str, Certificate]]
 ) -> Iterator[Source]:
+    """Yield the bundle's certificates whose file may be on a disk that is not mounted yet."""
     for path, certificate in previous:
         file = machine.path(path)
         if not file.exists() and (path.startswith(f"{LOCAL}/") or file.is_symlink()):
@@ -257,7 +263,8 @@ def _queue_for_hooks(machine: LocalFiles, report: CaStoreReport) -> None:
     if any(machine.path(_HOOKS).glob("*")):
         with machine.path(_FOR_HOOKS).open("ab") as queue:
             for sign, paths in (("+", report.added), ("-", report.removed)):
-                for path in dict.fromkeys(filter(None, paths)):
+                unique_paths = dict.fromkeys(path for path in paths if path)
+                for path in unique_paths:
                     link = path if path.startswith(STORE) else f"{STORE}/{ca_store.link_name(path)}"
                     queue.write(encode(f"{sign}{link}\n"))
 

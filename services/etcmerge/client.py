@@ -53,6 +53,7 @@ def rolled_back(release: str, root: Path = _ROOT) -> Iterator[list[str]]:
             reverted = revert.revert(machine, wanted.changes)
         yield reverted.lines(before.number)
     except (StrakeError, OSError):
-        with (machine := LocalFiles(root)).locked():
+        machine = LocalFiles(root)  # The old one stores nothing more after a failed write.
+        with machine.locked():
             revert.revert(machine, before.changes)
         raise

@@ -90,16 +90,20 @@ def _etc_path(text: str) -> str:
 
 def _diff(machine: LocalFiles, options: argparse.Namespace) -> int:
     image = record.load_image(machine)
-    tops = tuple(f"{path}/" for path in options.paths or ["/etc"])
+    prefixes = tuple(f"{path}/" for path in options.paths or ["/etc"])
     for path in options.paths:
         if path not in image and not os.path.lexists(machine.path(path)):
             raise StrakeError(f"{path} exists neither here nor in the release")
-    found = [change for change in changes.find(machine, image) if f"{change[0]}/".startswith(tops)]
+    selected = [
+        (path, state)
+        for path, state in changes.find(machine, image)
+        if f"{path}/".startswith(prefixes)
+    ]
     if options.json:
-        rows = [{"path": path, "state": state} for path, state in found]
+        rows = [{"path": path, "state": state} for path, state in selected]
         print(json.dumps({"files": rows, "notes": list(record.load(machine).notes())}, indent=2))
         return 0
-    for path, state in found:
+    for path, state in selected:
         if path in options.paths:
             print(valid_utf8(_unified_diff(path, image.get(path), machine.read(path))), end="")
         else:
@@ -122,17 +126,16 @@ def _unified_diff(path: str, shipped: EtcFile | None, local: EtcFile | None) -> 
         )
 
     def title(side: str, entry: EtcFile | None) -> str:
-        is_file = entry is not None and entry.kind is Kind.FILE
-        owner = (
-            f", mode {entry.mode:04o}, owner {entry.uid}:{entry.gid}" if entry and is_file else ""
-        )
-        return f"{path}\t({side}{owner})"
+        if entry is None or entry.kind is not Kind.FILE:
+            return f"{path}\t({side})"
+        return f"{path}\t({side}, mode {entry.mode:04o}, owner {entry.uid}:{entry.gid})"
 
     header = [f"--- {title('release', shipped)}", f"+++ {title('local', local)}"]
     if any(entry and b"\0" in entry.content for entry in (shipped, local)):
         body = ["Binary files differ"]
     else:
-        body = list(difflib.unified_diff(lines(shipped), lines(local), lineterm=""))[2:]
+        diff = list(difflib.unified_diff(lines(shipped), lines(local), lineterm=""))
+        body = diff[2:]  # Without difflib's own header.
     return "".join(f"{line}\n" for line in (*header, *body))
 
 
@@ -145,7 +148,7 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
                 f"{path} is not restored, because it is the key of a volume that is in use",
                 "to replace it all the same, store a copy elsewhere and delete it first",
             )
-    used = disks.in_use(machine)
+    disk_warnings = disks.in_use(machine)
     with machine.locked():
         if machine.has_files_in_memory():
             merge.merge(machine)
@@ -162,8 +165,8 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
         if options.source:
             for note in merge.merge(machine).notes:
                 print(valid_utf8(note))
-    for name in sorted(used.keys() - disks.in_use(machine).keys()):
-        print(f"warning: {valid_utf8(used[name])}", file=sys.stderr)
+    for name in sorted(disk_warnings.keys() - disks.in_use(machine).keys()):
+        print(f"warning: {valid_utf8(disk_warnings[name])}", file=sys.stderr)
     return 0
 
 

@@ -29,13 +29,14 @@ def select(machine: LocalFiles, selector: str) -> HistoryEntry:
     """Return the snapshot that a number or a version names. Raises SnapshotError."""
     if selector.isascii() and selector.isdecimal() and len(selector) < 10:
         return history.load(machine, int(selector))
-    if selector.count(".") < 2:
+    looks_like_version = selector.count(".") >= 2
+    if not looks_like_version:
         raise SnapshotError(f"{selector!r} names no snapshot", f"give {SELECTOR_HELP}")
     return history.on_leaving(machine, selector)
 
 
 def previous(machine: LocalFiles, path: str) -> HistoryEntry:
-    """Return the last snapshot with another version of the administrator's. Raises StrakeError."""
+    """Return the last snapshot with a different local version of the file. Raises StrakeError."""
     local = machine.read(path)
     for saved in history.newest_first(machine):
         if saved.changes.files.get(path) not in (None, local):
@@ -59,7 +60,8 @@ def snapshot(machine: LocalFiles, options: argparse.Namespace) -> int:
 
 def log(machine: LocalFiles, options: argparse.Namespace) -> int:
     """Run `strakectl etc log`."""
-    rows = list(_rows(machine, options.path))[::-1]
+    rows = list(_rows(machine, options.path))
+    rows.reverse()
     if options.json:
         print(json.dumps({"snapshots": rows}, indent=2))
         return 0
@@ -92,7 +94,7 @@ def go_back(machine: LocalFiles, options: argparse.Namespace) -> int:
 
 def _rows(machine: LocalFiles, path: str | None) -> Iterator[dict[str, object]]:
     """Yield the snapshots, oldest first. With a path, only those with a new version of it."""
-    last = None
+    previous_entry = None
     for number in history.numbers(machine):
         try:
             saved = history.load(machine, number)
@@ -100,7 +102,7 @@ def _rows(machine: LocalFiles, path: str | None) -> Iterator[dict[str, object]]:
             yield {"number": number, "error": error.message}
             continue
         entry = saved.changes.files.get(path or "")
-        if path is None or entry not in (None, last):
+        if path is None or entry not in (None, previous_entry):
             fields = {"time": saved.time, "release": saved.release, "reason": saved.reason}
             yield {"number": number, **fields, "files": sorted(saved.changes.files), "error": None}
-        last = entry
+        previous_entry = entry

@@ -33,7 +33,8 @@ MAX_FILE_SIZE = 4 << 20
 _FORMAT = 1
 _SUFFIX = ".json.gz"
 _MAX_TOTAL_SIZE = 16 << 20
-_NEWEST, _RELEASES = 20, 5
+_NEWEST = 20
+_RELEASES = 5
 """The newest snapshots are kept, and the one from leaving each of the last releases."""
 _LEFT_OUT = frozenset(
     {ca_store.BUNDLE, "/etc/ld.so.cache", "/etc/machine-id", "/etc/.pwd.lock", "/etc/.updated"}
@@ -73,22 +74,23 @@ class HistoryEntry:
 def capture(machine: LocalFiles) -> Changes:
     """Read the current changes. Raises SnapshotError or OSError."""
     image = record.load_image(machine)
-    older = record.load(machine).bases
+    older_bases = record.load(machine).bases
     changed = [path for path, _ in changes.find(machine, image) if path not in _LEFT_OUT]
-    found = {}
+    entries = {}
     skipped = []
-    room = _MAX_TOTAL_SIZE
+    bytes_left = _MAX_TOTAL_SIZE
     for size, path in sorted((_size(machine.path(path)), path) for path in changed):
-        entry = machine.read(path) if size <= min(room, MAX_FILE_SIZE) else EtcFile(b"", Kind.OTHER)
+        fits = size <= min(bytes_left, MAX_FILE_SIZE)
+        entry = machine.read(path) if fits else EtcFile(b"", Kind.OTHER)
         if entry is not None and entry.kind is Kind.OTHER:
             if not machine.path(path).is_dir():
                 skipped.append(path)
                 continue
             entry = None  # a directory has replaced the image's file
-        found[path] = entry
-        room = room - size
-    bases = {path: older.get(path, image.get(path)) for path in found}
-    return Changes(found, bases, dict(_directories(machine)), tuple(sorted(skipped)))
+        entries[path] = entry
+        bytes_left -= size
+    bases = {path: older_bases.get(path, image.get(path)) for path in entries}
+    return Changes(entries, bases, dict(_directories(machine)), tuple(sorted(skipped)))
 
 
 def take(machine: LocalFiles, reason: str) -> HistoryEntry:
@@ -117,7 +119,8 @@ def take(machine: LocalFiles, reason: str) -> HistoryEntry:
     with files.atomic_writer(path, mode=0o600, temporary=temporary) as file:
         file.write(gzip.compress(json.dumps(_as_json(saved)).encode(), compresslevel=6))
     if len(known) >= _NEWEST:
-        _prune(machine, known[: len(known) + 1 - _NEWEST])
+        surplus = len(known) + 1 - _NEWEST  # `known` lacks the new snapshot.
+        _prune(machine, known[:surplus])
     return saved
 
 
@@ -160,11 +163,12 @@ def on_leaving(machine: LocalFiles, version: str) -> HistoryEntry:
 
 
 def _prune(machine: LocalFiles, old: Sequence[int]) -> None:
-    left: dict[str, int] = {}
+    """Delete the `old` snapshots, except those from leaving the last releases."""
+    kept_by_release: dict[str, int] = {}
     for saved in newest_first(machine):
-        if saved.reason in LEAVING and len(left) < _RELEASES:
-            left.setdefault(saved.release, saved.number)
-    for number in set(old) - set(left.values()):
+        if saved.reason in LEAVING and len(kept_by_release) < _RELEASES:
+            kept_by_release.setdefault(saved.release, saved.number)
+    for number in set(old) - set(kept_by_release.values()):
         _path(machine, number).unlink()
 
 
@@ -182,7 +186,8 @@ def _size(path: Path) -> int:
 def _directories(machine: LocalFiles) -> Iterator[tuple[str, tuple[int, int, int]]]:
     for path in changes.paths(machine):
         with suppress(FileNotFoundError):
-            if stat.S_ISDIR((status := machine.path(path).lstat()).st_mode):
+            status = machine.path(path).lstat()
+            if stat.S_ISDIR(status.st_mode):
                 yield path, (stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)
 
 
@@ -209,5 +214,7 @@ def _from_json(data: Mapping[str, Any], number: int) -> HistoryEntry:
     if data["format"] != _FORMAT:
         raise ValueError(f"format {data['format']}")
     directories = {path: tuple(owner) for path, owner in data["directories"].items()}
-    found = Changes(entries("files"), entries("bases"), directories, tuple(data["skipped"]))
-    return HistoryEntry(number, data["time"], data["reason"], data["release"], found)
+    stored_changes = Changes(
+        entries("files"), entries("bases"), directories, tuple(data["skipped"])
+    )
+    return HistoryEntry(number, data["time"], data["reason"], data["release"], stored_changes)

@@ -61,11 +61,13 @@ def account_files(local: Mapping[str, str]) -> dict[str, str]:
     texts = {accounts.SUBUID: _SUBORDINATE_IDS, accounts.SUBGID: _SUBORDINATE_IDS}
     tables = accounts.tables(local)
     for path, text in ((accounts.PASSWD, _PASSWD), (accounts.GROUP, _GROUP)):
-        ids = {row[0]: row[2] for row in tables[path]}
-        rows = [line.split(":") for line in text.splitlines(keepends=True)]
-        texts[path] = "".join(
-            ":".join(row) for row in rows if row[0] not in _AFTER_351 or ids.get(row[0]) == row[2]
-        )
+        local_ids = {name: account_id for name, _, account_id, *_ in tables[path]}
+        texts[path] = ""
+        for line in text.splitlines(keepends=True):
+            name, _, account_id = line.split(":")[:3]
+            # A later account counts as shipped only if the local file has it with the same ID.
+            if name not in _AFTER_351 or local_ids.get(name) == account_id:
+                texts[path] += line
     return texts
 
 

@@ -45,10 +45,13 @@ def merge_table(base: str, image: str, local: str) -> str | None:
     """Merge files whose lines are independent, such as /etc/hosts. Return None on a conflict."""
     old, new, own = (_settings(_split(text)) for text in (base, image, local))
     removed = set(old) - set(new)
-    added = [line for line in _split(image) if _normal(line) in set(new) - {*old, *own}]
-    if set(_keys(added)) & set(_keys(set(own) - {*old, *new})):
+    only_in_image = set(new) - {*old, *own}
+    only_local = set(own) - {*old, *new}
+    added = [line for line in _split(image) if _normal(line) in only_in_image]
+    if set(_keys(added)) & set(_keys(only_local)):
         return None
-    return "".join([line for line in _split(local) if _normal(line) not in removed] + added)
+    kept = [line for line in _split(local) if _normal(line) not in removed]
+    return "".join(kept + added)
 
 
 def merge(base: str, image: str, local: str) -> str | None:
@@ -58,17 +61,20 @@ def merge(base: str, image: str, local: str) -> str | None:
     own = _split(local)
     local_hunks = _hunks(old, own)
     local_keys = {key for hunk in local_hunks for key in _keys(hunk.settings)}
-    rewritten = 2 * len(set(_settings(old)) - set(_settings(own))) > len(set(_settings(old)))
+    base_settings = set(_settings(old))
+    gone_locally = base_settings - set(_settings(own))
+    mostly_rewritten = 2 * len(gone_locally) > len(base_settings)
     accepted = []
     for hunk in _hunks(old, new):
         if _is_applied(hunk, old, new, own):
             continue
-        if not (
-            rewritten
+        is_unsafe = (
+            mostly_rewritten
             or any(_collide(hunk, other) for other in local_hunks)
             or local_keys.intersection(_keys(hunk.settings))
             or any(_SECTION.match(line) for line in hunk.settings)
-        ):
+        )
+        if not is_unsafe:
             accepted.append(hunk)
         elif hunk.settings:
             return None
@@ -83,18 +89,18 @@ def merge(base: str, image: str, local: str) -> str | None:
 
 
 def _collide(hunk: _Hunk, local: _Hunk) -> bool:
-    if hunk.start < local.end and local.start < hunk.end:
-        return True
-    return hunk.start <= local.end and local.start <= hunk.end and not local.keeps_structure
+    overlap = hunk.start < local.end and local.start < hunk.end
+    touch = hunk.start <= local.end and local.start <= hunk.end
+    return overlap or (touch and not local.keeps_structure)
 
 
 def _is_applied(hunk: _Hunk, old: Sequence[str], new: Sequence[str], own: Sequence[str]) -> bool:
     """Return whether the local file has this change already, by hand or from an earlier merge."""
     before, after, local = (Counter(map(_normal, lines)) for lines in (old, new, own))
     changed = hunk.settings or [_normal(line) for line in (*hunk.old, *hunk.new)]
-    return all(local[line] == after[line] for line in changed) and any(
-        before[line] != after[line] for line in changed
-    )
+    local_matches_image = all(local[line] == after[line] for line in changed)
+    only_moves_lines = all(before[line] == after[line] for line in changed)
+    return local_matches_image and not only_moves_lines
 
 
 def _matcher(old: Sequence[str], new: Sequence[str]) -> SequenceMatcher[str]:
@@ -103,8 +109,8 @@ def _matcher(old: Sequence[str], new: Sequence[str]) -> SequenceMatcher[str]:
 
 def _hunks(old: Sequence[str], new: Sequence[str]) -> list[_Hunk]:
     return [
-        _Hunk(start, end, old[start:end], new[first:last])
-        for tag, start, end, first, last in _matcher(old, new).get_opcodes()
+        _Hunk(start, end, old[start:end], new[new_start:new_end])
+        for tag, start, end, new_start, new_end in _matcher(old, new).get_opcodes()
         if tag != "equal"
     ]
 
@@ -112,8 +118,8 @@ def _hunks(old: Sequence[str], new: Sequence[str]) -> list[_Hunk]:
 def _local_spelling(old: Sequence[str], own: Sequence[str]) -> list[str]:
     """Return the base's lines, with the spacing that they have in the local file."""
     result = list(old)
-    for start, first, size in _matcher(old, own).get_matching_blocks():
-        result[start : start + size] = own[first : first + size]
+    for old_start, own_start, count in _matcher(old, own).get_matching_blocks():
+        result[old_start : old_start + count] = own[own_start : own_start + count]
     return result
 
 

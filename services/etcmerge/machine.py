@@ -75,6 +75,7 @@ class LocalFiles:
     def is_deleted(self, path: str) -> bool:
         """Return whether the administrator deleted `path`, whether or not the image has it."""
         upper = self.path(_UPPER + path.removeprefix("/etc"))
+        # overlayfs records a deletion as a character device in its upper directory.
         return self.read(path) is None and (upper.is_char_device() or upper.parent.is_char_device())
 
     def put(self, path: str, entry: EtcFile | None) -> None:

@@ -104,7 +104,8 @@ def _merge_content(path: str, old: EtcFile | None, new: EtcFile, local: EtcFile)
         return local
     if same_content(local, old):
         return replace(local, content=new.content) if local.kind is new.kind else new
-    if path.endswith(_NOT_LINE_BASED) or not all(map(_is_text, filter(None, (old, new, local)))):
+    all_text = all(_is_text(entry) for entry in (old, new, local) if entry)
+    if path.endswith(_NOT_LINE_BASED) or not all_text:
         return None
     if _TABLES.fullmatch(path):
         text = lines.merge_table(old.text if old else "", new.text, local.text)

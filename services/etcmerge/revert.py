@@ -72,21 +72,23 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     if machine.has_files_in_memory():
         merge.merge(machine)
     image = record.load_image(machine)
-    now = history.capture(machine)
-    skipped = {*saved.skipped, *now.skipped} - saved.files.keys()
-    wanted = {
-        path: entry
-        for path in sorted({*saved.files, *now.files} - skipped)
-        if (entry := entry_in(saved, path, image)) or not path.startswith(_HOST_KEYS)
-        if path in now.skipped or entry != entry_in(now, path, image)
-    }
-    keys = [path for path, entry in wanted.items() if disks.holds_key(machine, path, entry)]
-    wanted = {path: entry for path, entry in wanted.items() if path not in keys}
-    used = disks.in_use(machine)
-    for path in (path for path, entry in wanted.items() if entry is None):
+    current = history.capture(machine)
+    skipped = {*saved.skipped, *current.skipped} - saved.files.keys()
+    wanted: dict[str, EtcFile | None] = {}
+    for path in sorted({*saved.files, *current.files} - skipped):
+        entry = entry_in(saved, path, image)
+        if entry is None and path.startswith(_HOST_KEYS):
+            continue
+        if path in current.skipped or entry != entry_in(current, path, image):
+            wanted[path] = entry
+    disk_keys = [path for path, entry in wanted.items() if disks.holds_key(machine, path, entry)]
+    wanted = {path: entry for path, entry in wanted.items() if path not in disk_keys}
+    disk_warnings = disks.in_use(machine)
+    deleted = [path for path, entry in wanted.items() if entry is None]
+    for path in deleted:
         if machine.path(path).is_symlink() or not machine.path(path).is_dir():
             machine.put(path, None)
-    _restore_directories(machine, saved, now, image)
+    _restore_directories(machine, saved, current, image)
     for path, entry in wanted.items():
         if entry is not None:
             machine.put(path, entry)
@@ -95,9 +97,10 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     merge.merge(machine)
     rebase(machine, saved, saved.files, image)
     os.sync()
-    deleted = [path for path, entry in wanted.items() if entry is None]
-    lost = [used[name] for name in sorted(used.keys() - disks.in_use(machine).keys())]
-    return Reverted(list(wanted), sorted(skipped), deleted, keys, lost)
+    warnings = [
+        disk_warnings[name] for name in sorted(disk_warnings.keys() - disks.in_use(machine).keys())
+    ]
+    return Reverted(list(wanted), sorted(skipped), deleted, disk_keys, warnings)
 
 
 def rebase(machine: LocalFiles, saved: Changes, paths: Collection[str], image: Snapshot) -> None:
@@ -123,13 +126,15 @@ def make_directories(machine: LocalFiles, saved: Changes, paths: Collection[str]
 
 
 def _restore_directories(
-    machine: LocalFiles, saved: Changes, now: Changes, image: Snapshot
+    machine: LocalFiles, saved: Changes, current: Changes, image: Snapshot
 ) -> None:
-    for path in sorted(now.directories.keys() - saved.directories.keys(), reverse=True):
+    for path in sorted(current.directories.keys() - saved.directories.keys(), reverse=True):
         if not any(shipped.startswith(f"{path}/") for shipped in image):
             with suppress(OSError):  # it holds something that snapshots leave out
                 machine.path(path).rmdir()
     differing = [
-        path for path, was in saved.directories.items() if now.directories.get(path) != was
+        path
+        for path, attributes in saved.directories.items()
+        if current.directories.get(path) != attributes
     ]
     make_directories(machine, saved, differing)

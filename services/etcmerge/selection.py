@@ -32,10 +32,11 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     in the image is trusted, unless all others are distrusted.
     """
     shipped = names(image)
-    known = names(base)
+    in_base = names(base)
     by_stem = {PurePosixPath(name).stem: name for name in shipped}
 
     def resolve(line: str) -> str:
+        """Return the CA that a line names, even if its directory or suffix is missing."""
         name = _name(line)
         stem = PurePosixPath(name).name.removesuffix(".crt").removesuffix(".pem")
         return name if name in shipped else by_stem.get(stem, name)
@@ -43,11 +44,15 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     lines = text.removeprefix("\ufeff").splitlines()
     listed = {resolve(line) for line in lines} - {""}
     denied = {resolve(line) for line in lines if _is_denied(line)}
-    if not denied or (listed - denied) & (known | shipped):
-        denied |= known - listed
-    if known and known & shipped <= denied:
+    trusted_by_name = (listed - denied) & (in_base | shipped)
+    only_denies = bool(denied) and not trusted_by_name
+    if not only_denies:
+        denied |= in_base - listed  # The lines that were deleted.
+    all_others_denied = bool(in_base) and (in_base & shipped) <= denied
+    if all_others_denied:
         denied |= shipped - listed
-    denied |= {_name(line) for line in image.splitlines() if _is_denied(line)} - listed
+    denied_by_image = {_name(line) for line in image.splitlines() if _is_denied(line)}
+    denied |= denied_by_image - listed
     denied |= set(distrust)
 
     result = []
@@ -56,9 +61,10 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
         name = resolve(line)
         if name in shipped:
             result.append(f"!{name}" if name in denied else name)
-        elif name not in known or _is_denied(line):  # Distrust must outlast a rollback.
+        elif name not in in_base or _is_denied(line):  # Distrust must outlast a rollback.
             result.append(line)
-            unknown += [line.strip()] if name else []
+            if name:
+                unknown.append(line.strip())
     return CaSelection(
         "".join(f"{line}\n" for line in result), frozenset(shipped - denied), tuple(unknown)
     )

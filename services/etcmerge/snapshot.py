@@ -51,7 +51,9 @@ def encode(text: str) -> bytes:
 
 def same_content(one: EtcFile | None, other: EtcFile | None) -> bool:
     """Return whether two entries are equal apart from mode and owner, or are both missing."""
-    return (one and (one.kind, one.content)) == (other and (other.kind, other.content))
+    if one is None or other is None:
+        return one is None and other is None
+    return (one.kind, one.content) == (other.kind, other.content)
 
 
 def load(path: Path) -> Snapshot:

@@ -20,19 +20,25 @@ def unwanted_links(machine: LocalFiles, base: Snapshot, paths: Iterable[str]) ->
     unwanted = set()
     for path in paths:
         if unit := _unit(path):
-            earlier = [other for other in base if _unit(other) == unit]
-            if all(map(machine.is_deleted, earlier)) if earlier else _is_preset_off(machine, *unit):
+            earlier_links = [other for other in base if _unit(other) == unit]
+            if earlier_links:
+                is_disabled = all(map(machine.is_deleted, earlier_links))
+            else:
+                is_disabled = _is_preset_off(machine, *unit)
+            if is_disabled:
                 unwanted.add(path)
     return unwanted
 
 
 def _unit(path: str) -> tuple[str, str] | None:
+    """Return the scope (`system` or `user`) and the name of the unit that a link enables."""
     match = _LINK.fullmatch(path)
     return (match[1], match[2]) if match else None
 
 
 def _is_preset_off(machine: LocalFiles, scope: str, unit: str) -> bool:
     """Return whether the first matching rule (systemd.preset(5)) is a local `disable`."""
+    # A file in /etc replaces the one of the same name in /usr/lib.
     files = {
         file.name: (file, top == "/etc")
         for top in ("/usr/lib", "/etc")

@@ -29,14 +29,14 @@ def is_asked_for(requirements: Requirements) -> bool:
     return (
         KEY in requirements.metadata
         or requirements.spread == KEY
-        or any(each.key == KEY for each in requirements.affinities)
+        or any(affinity.key == KEY for affinity in requirements.affinities)
     )
 
 
 def misspelling(key: str, value: str) -> str:
     """Return a warning if a pair calls an architecture by another name than ours, or else ""."""
-    found = architectures.find(value) if key == KEY else None
-    return f"write {KEY}={found}" if found and found.name != value else ""
+    architecture = architectures.find(value) if key == KEY else None
+    return f"write {KEY}={architecture}" if architecture and architecture.name != value else ""
 
 
 class Unlabelled:
@@ -61,6 +61,6 @@ class Unlabelled:
                     self._in_use = self._in_use or name == architectures.ARM64.name
         if not self._in_use:
             return []
-        found = sorted(self._waiting)
+        machine_ids = sorted(self._waiting)
         self._waiting = set()
-        return found
+        return machine_ids

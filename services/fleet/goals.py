@@ -25,7 +25,8 @@ _BYTES_PER_STEP = 300
 """The estimated size of one `UnitUpdate` without its unit files."""
 MAX_PARALLEL = 50
 """The units of one batch are stored in one transaction, which etcd limits to 128 operations."""
-STAYS_WITH_DATA, STILL_RUNNING = "stays with its data", "is still running"
+STAYS_WITH_DATA = "stays with its data"
+STILL_RUNNING = "is still running"
 """How a `RemainingUnit.reason` ends for a unit with local data, and for a job that may finish."""
 
 
@@ -190,13 +191,19 @@ class Update:
             for new in units
         )
         # A template is updated as a whole if all its instances are to end with the same file.
-        named = {new.name: new for new in units}
-        files: dict[str, set[str]] = {template(name): set() for name in named if "@" in name}
-        for name, unit in {**stored, **named}.items():
-            is_unnamed_template = "@." in name and name not in named
-            if "@" in name and template(name) in files and not is_unnamed_template:
-                files[template(name)].add(unit.contents)
-        templates = tuple(name for name, found in files.items() if len(found) == 1)
+        updated = {new.name: new for new in units}
+        contents_by_template: dict[str, set[str]] = {
+            template(name): set() for name in updated if "@" in name
+        }
+        for name, unit in {**stored, **updated}.items():
+            is_template_file = "@." in name  # Such as web@.service.
+            if is_template_file and name not in updated:
+                continue
+            if "@" in name and template(name) in contents_by_template:
+                contents_by_template[template(name)].add(unit.contents)
+        templates = tuple(
+            name for name, contents in contents_by_template.items() if len(contents) == 1
+        )
         return cls("", steps, timeout, parallel=parallel, templates=templates)
 
     @property

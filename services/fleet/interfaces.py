@@ -14,7 +14,9 @@ from services.lib.machine.identity import PEER_PORT
 
 _ENVIRONMENT = Path("/etc/environment")
 _LOCAL_IPV4 = re.compile(r"-- ([\d.]+)\n\s+/32 host LOCAL")
+"""In /proc/net/fib_trie, the line `|-- 10.0.0.2` followed by the line `/32 host LOCAL`."""
 _PLATFORM_ADDRESS = re.compile(r"^COREOS_(P\w+_IPV[46])=([0-9A-Fa-f.:]+)$", re.MULTILINE)
+"""A line such as `COREOS_PRIVATE_IPV4=10.0.0.2` or `COREOS_PUBLIC_IPV6=2001:db8::2`."""
 
 
 def own_addresses() -> tuple[str, ...]:
@@ -67,35 +69,37 @@ def resolve(host: str) -> list[str]:
     if is_ip(host):
         return [host]
     try:
-        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError:
         return []
-    return [str(address[0]).partition("%")[0] for *_, address in found]
+    ips = [str(socket_address[0]) for *_, socket_address in answers]
+    return [ip.partition("%")[0] for ip in ips]  # Without a zone, as in fe80::1%eth0.
 
 
 def sources(hosts: Iterable[str]) -> list[str]:
     """Return the source addresses of the routes to hosts. Connecting a UDP socket sends nothing."""
-    found = []
+    source_ips = []
     for ip in (ip for host in hosts for ip in resolve(host)):
         family = socket.AF_INET6 if ":" in ip else socket.AF_INET
         with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect((ip, PEER_PORT))
-            found.append(probe.getsockname()[0])
-    return found
+            source_ips.append(probe.getsockname()[0])
+    return source_ips
 
 
 def _interface_addresses() -> list[str]:
     """Return the addresses of all interfaces, IPv4 first, without loopback and link-local ones."""
     ipv4 = _read(Path("/proc/net/fib_trie"))
     ipv6 = _read(Path("/proc/net/if_inet6"))
-    found = [ip_address(text) for text in _LOCAL_IPV4.findall(ipv4)]
-    found += [IPv6Address(int(line.split()[0], 16)) for line in ipv6.splitlines()]
-    return [str(ip) for ip in found if not (ip.is_loopback or ip.is_link_local)]
+    addresses = [ip_address(text) for text in _LOCAL_IPV4.findall(ipv4)]
+    # Each line begins with the address as 32 hexadecimal digits.
+    addresses += [IPv6Address(int(line.split()[0], 16)) for line in ipv6.splitlines()]
+    return [str(ip) for ip in addresses if not (ip.is_loopback or ip.is_link_local)]
 
 
 def _platform_addresses() -> dict[str, str]:
-    found = sorted(_PLATFORM_ADDRESS.findall(_read(_ENVIRONMENT)))
-    return {name: str(ip_address(ip)) for name, ip in found if is_ip(ip)}
+    settings = sorted(_PLATFORM_ADDRESS.findall(_read(_ENVIRONMENT)))
+    return {name: str(ip_address(ip)) for name, ip in settings if is_ip(ip)}
 
 
 def _read(path: Path) -> str:
@@ -113,5 +117,7 @@ def is_elsewhere(host: str) -> bool:
 
 def clients_of(port: int) -> set[str]:
     """Return the remote ends of a port's TCP connections that are established or being accepted."""
+    # A line has `LOCAL_IP:PORT REMOTE_IP:PORT STATE` in hexadecimal. The state 01 is ESTABLISHED,
+    # and 03 is SYN_RECV.
     entry = re.compile(rf":{port:04X} ([0-9A-F]+:[0-9A-F]{{4}}) 0[13] ")
     return set(entry.findall(_read(Path("/proc/net/tcp")) + _read(Path("/proc/net/tcp6"))))

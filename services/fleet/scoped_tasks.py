@@ -42,5 +42,5 @@ class TaskScope(Generic[T]):
             async with running(ended, work(self.current)) as (end, task):
                 await asyncio.wait((task, end), return_when=asyncio.FIRST_COMPLETED)
                 if task.done():
-                    task.result()
+                    task.result()  # Raises if the work failed.
                     await end

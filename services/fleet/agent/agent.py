@@ -67,7 +67,8 @@ _LEASE_FRACTION = 0.9
 When etcd's leader fails, etcd extends all leases, so a dead machine is noticed later. The shorter
 TTL leaves a margin for that.
 """
-_DELAY_PER_UNIT_S, _MAX_DELAY_S = 0.00025, 0.2
+_DELAY_PER_UNIT_S = 0.00025
+_MAX_DELAY_S = 0.2
 """The delay between reconciliations: per assigned unit, and at most."""
 _SHUTDOWN_REPORT_S = 2.0
 """A registry that does not respond delays a shutdown by this much."""
@@ -174,8 +175,9 @@ class Agent:
 
     async def _pass_barrier(self) -> None:
         waits = (wait() for wait in self.start_barrier)
-        for error in filter(None, await asyncio.gather(*waits, return_exceptions=True)):
-            log.warning("loading units without waiting any longer: %s", error)
+        for error in await asyncio.gather(*waits, return_exceptions=True):
+            if error:
+                log.warning("loading units without waiting any longer: %s", error)
         self._may_load.set()
 
     async def retire(self) -> None:
@@ -212,11 +214,11 @@ class Agent:
     async def keep_lease(self) -> None:
         """After `run` has ended, renew the lease until cancelled, so that units can stop."""
         while self._lease:
-            sent = now()
+            sent_at = now()
             with suppress(StoreError):
                 if not await self._store.renew(self._lease):
                     return
-                self._record.lease = sent + self._ttl
+                self._record.lease = sent_at + self._ttl
             await asyncio.sleep(min(self._ttl / 6, _MACHINE_POLL_S))
 
     async def _wait(self) -> None:
@@ -227,11 +229,12 @@ class Agent:
         has_stop_units = any(unit.cut_off is CutOff.STOP for unit in self._units.local.values())
         # If the deadline has passed already, only a change ends the wait, or the loop would spin.
         has_deadline = has_stop_units and self._time_to_cut_off() > 0
-        while not self._wakeup.is_set() and not (has_deadline and self._time_to_cut_off() <= 0):
+        while not self._wakeup.is_set():
+            if has_deadline and self._time_to_cut_off() <= 0:
+                break
+            timeout = min(self._time_to_cut_off(), _DEADLINE_POLL_S) if has_deadline else None
             with suppress(TimeoutError):
-                async with asyncio.timeout(
-                    min(self._time_to_cut_off(), _DEADLINE_POLL_S) if has_deadline else None
-                ):
+                async with asyncio.timeout(timeout):
                     await self._wakeup.wait()
         self._wakeup.clear()
 
@@ -250,7 +253,7 @@ class Agent:
         retry = Retry(RETRY_DELAY_S)
         while True:
             try:
-                revision, announced = await self._connect()
+                revision, announced_revision = await self._connect()
                 self.join_attempted.set()
                 if disconnected:
                     log.info("reconnected to the registry")
@@ -262,7 +265,7 @@ class Agent:
                     self._keep_alive(),
                     self._watch_registration(revision),
                     self._assignments.follow(revision),
-                    self._loss_guard.run(announced, self._report_again),
+                    self._loss_guard.run(announced_revision, self._report_again),
                 )
             except StoreError as error:
                 if not disconnected:
@@ -299,8 +302,8 @@ class Agent:
         loop = asyncio.get_running_loop()
         while lease == self._lease:
             due = loop.time() + self._ttl / 3
-            while (left := due - loop.time()) > 0 and self._describe() == self._registered:
-                await asyncio.sleep(min(left, _MACHINE_POLL_S))
+            while (seconds_left := due - loop.time()) > 0 and self._describe() == self._registered:
+                await asyncio.sleep(min(seconds_left, _MACHINE_POLL_S))
             await self._renew()
         raise StoreError("the machine's lease has expired")
 
@@ -314,7 +317,7 @@ class Agent:
 
     async def _renew(self, register: bool = False) -> None:
         """Renew the lease. If it has expired, obtain a new lease and register the machine again."""
-        sent = now()
+        sent_at = now()
         machine = self._describe()
         alive = self._lease and await self._store.renew(self._lease)
         if not alive:
@@ -337,7 +340,8 @@ class Agent:
         if self._time_to_cut_off() <= 0:
             # The `CutOff=stop` units were stopped for the old expiry, and may now run again.
             self._wakeup.set()
-        self._expires = self._record.lease = max(self._expires, sent + self._ttl)
+        self._expires = max(self._expires, sent_at + self._ttl)
+        self._record.lease = self._expires
 
     def _clone_address(self, address: str) -> str:
         """Return `address` if another machine there uses this machine's ID, or else "".
@@ -353,7 +357,9 @@ class Agent:
           StoreError during the agent's first three TTLs, and the agent keeps retrying. A
           registration that still exists after that time is another machine's.
         """
-        if not (address and self._last_address and address == self._last_address.address):
+        if not address:
+            return ""
+        if not self._last_address or address != self._last_address.address:
             return address
         if self._last_address.is_of_this_boot:
             return ""

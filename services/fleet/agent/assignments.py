@@ -32,14 +32,16 @@ class Assignments:
         self._prefix = f"placed/{machine_id}/"
         self._on_change = on_change
         self._ready = ready
-        self._unfetched, self._fetch_needed = set[str](), asyncio.Event()
+        self._unfetched: set[str] = set()
         """The assigned units whose contents still have to be fetched."""
+        self._fetch_needed = asyncio.Event()
 
     async def read(self) -> int:
         """Read all assignments, and return the revision from which to `follow` them."""
         items, revision = await self._store.read(self._prefix)
         gone = self.by_name.keys() - map(_unit_name, items)
-        self._update([*(Item(self._prefix + name, None, revision) for name in gone), *items])
+        deletions = [Item(self._prefix + name, None, revision) for name in gone]
+        self._update([*deletions, *items])
         return revision
 
     async def follow(self, revision: int) -> None:
@@ -63,7 +65,8 @@ class Assignments:
             name = _unit_name(item)
             before = self.by_name.pop(name, None)
             if before is None or item.value is None or item.revision != before.revision:
-                self._on_change(name, before is None or item.value is None)
+                is_new_or_gone = before is None or item.value is None
+                self._on_change(name, is_new_or_gone)
             if item.value is None:
                 continue
             assignment = changes.decode_assignment(item.value)
@@ -82,7 +85,8 @@ class Assignments:
         while True:
             await self._fetch_needed.wait()
             self._fetch_needed.clear()
-            names, self._unfetched = self._unfetched, set()
+            names = self._unfetched
+            self._unfetched = set()
             found = await self._store.get([f"units/{name}" for name in names])
             for unit, _ in decode_units(found.values()):
                 if assigned := self.by_name.get(unit.name):

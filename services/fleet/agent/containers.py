@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from services.fleet import unit as units
 from services.fleet.model import CutOff, Option, Unit
@@ -33,6 +34,7 @@ _STOP_POST = (
     f"ExecStopPost=-+/usr/bin/env -i PATH={_PATH} /bin/sh -c '[ ! -e {{marker}} ] ||"
     f' {{engine}} ps --quiet --filter "label={LABEL}=$$0" | xargs -r {{engine}} stop\' %n\n'
 )
+"""Stops the containers with the unit's label, if `marker` shows that the engine is in use."""
 
 
 class ContainerError(StrakeError):
@@ -89,11 +91,11 @@ class Containers:
 
     async def stop(self, unit: Unit, *flags: str) -> None:
         """Stop a unit's containers, each within its own stop timeout, and verify the result."""
-        found = await self.of(unit)
+        containers = await self.of(unit)
         failure = ""
-        for engine in {container.engine for container in found}:
-            ids = [container.id for container in found if container.engine == engine]
-            labeled = [c.id for c in found if c.engine == engine and c.unit]
+        for engine in {container.engine for container in containers}:
+            ids = [container.id for container in containers if container.engine == engine]
+            labeled = [c.id for c in containers if c.engine == engine and c.unit]
             try:
                 if engine.program == "docker" and labeled:
                     # Docker Engine would otherwise start a stopped container again at boot.
@@ -102,8 +104,8 @@ class Containers:
                 await self.call(engine, _STOP_TIMEOUT_S, "stop", *flags, *ids)
             except ContainerError as error:  # A container may have ended in the meantime.
                 failure = f": {error.message}"
-        if found and (left := await self.of(unit)):
-            raise ContainerError(f"container {left[0].name} is still running{failure}")
+        if containers and (remaining := await self.of(unit)):
+            raise ContainerError(f"container {remaining[0].name} is still running{failure}")
 
     def find_processes(self, unit: Unit) -> dict[int, str]:
         """Return the first process of each of a unit's containers, with its cgroup.
@@ -111,13 +113,17 @@ class Containers:
         This does not wait for a container engine. It searches /proc, and adds the containers that
         an engine has listed earlier.
         """
-        found = {pid: _cgroup(pid) for pid in _monitored_processes(unit.name)}
-        return found | self.listed_processes(unit)
+        monitored = {pid: _cgroup(pid) for pid in _monitored_processes(unit.name)}
+        return monitored | self.listed_processes(unit)
 
     def listed_processes(self, unit: Unit) -> dict[int, str]:
         """Like `find_processes`, but without the search."""
-        cgroups = ((container, _cgroup(container.pid)) for container in _owned(unit, self._known))
-        return {container.pid: cgroup for container, cgroup in cgroups if container.id in cgroup}
+        processes = {}
+        for container in _owned(unit, self._known):
+            cgroup = _cgroup(container.pid)
+            if container.id in cgroup:  # Otherwise the process has ended since it was listed.
+                processes[container.pid] = cgroup
+        return processes
 
     def kill(self, unit: Unit) -> None:
         """Kill the containers of a unit now, without waiting for a container engine."""
@@ -127,14 +133,16 @@ class Containers:
         """Yield the engines that may have running containers. This starts none of them."""
         if any(self._run.glob("crun/*")) or any(self._run.glob("runc/*")):
             yield Engine("podman")
-        for uid in {int(path.parent.parent.name) for path in self._run.glob("user/[1-9]*/crun/*")}:
+        rootless = self._run.glob("user/[1-9]*/crun/*")  # /run/user/UID/crun/CONTAINER
+        for uid in {int(path.parent.parent.name) for path in rootless}:
             yield Engine("podman", uid)
         if (self._run / "docker.pid").exists():
             yield Engine("docker")
 
     async def _list_for_all(self, requests: Sequence[None]) -> Sequence[Sequence[Container]]:
-        found = await until_first_error(*map(self._list_engine, self._engines()))
-        self._known = [container for containers in found for container in containers]
+        """List the containers once, and give the same answer to all callers that wait for it."""
+        by_engine = await until_first_error(*map(self._list_engine, self._engines()))
+        self._known = [container for containers in by_engine for container in containers]
         return [self._known] * len(requests)
 
     async def _list_engine(self, engine: Engine) -> list[Container]:
@@ -152,9 +160,9 @@ class Containers:
             # `inspect` fails if one container has gone, but it still prints the others.
             rows = await self.call(engine, _LIST_TIMEOUT_S, "inspect", *ids, check=False)
             return [
-                Container(engine, r["Id"], r["Name"][1:], _label(r["Config"]), r["State"]["Pid"])
-                for r in json.loads(rows)
-                if r["State"]["Running"]
+                _docker_container(engine, row)
+                for row in json.loads(rows)
+                if row["State"]["Running"]
             ]
         except (ValueError, LookupError, TypeError) as error:
             raise ContainerError(f"cannot read the output of {engine.program}: {error}") from error
@@ -194,6 +202,12 @@ def _cgroup(pid: int) -> str:
         return ""
 
 
+def _docker_container(engine: Engine, row: Mapping[str, Any]) -> Container:
+    container_id = row["Id"]
+    name = row["Name"][1:]  # Docker puts a slash before it.
+    return Container(engine, container_id, name, _label(row["Config"]), row["State"]["Pid"])
+
+
 def _label(fields: dict[str, dict[str, str] | None]) -> str:
     return (fields.get("Labels") or {}).get(LABEL, "")
 
@@ -203,7 +217,11 @@ def _owned(unit: Unit, containers: Sequence[Container]) -> list[Container]:
         return []
     started = service.started_containers(units.parse(unit.contents))
     names = set(map(units.check_name(unit.name).expand, started))
-    return [found for found in containers if found.unit == unit.name or found.name in names]
+    return [
+        container
+        for container in containers
+        if container.unit == unit.name or container.name in names
+    ]
 
 
 def _monitored_processes(unit: str) -> Iterator[int]:

@@ -56,7 +56,9 @@ class RegistryLossGuard:
         self._announced = set(self.kept)
         self._settled_at = 0.0
         self._stale = asyncio.Event()
+        """Set when the marker has to be advanced."""
         self._shrunk = asyncio.Event()
+        """Set when a unit has been removed from `kept`."""
 
     async def verify(
         self, local: Mapping[str, LocalUnit], assigned: Mapping[str, AssignedUnit]
@@ -66,14 +68,18 @@ class RegistryLossGuard:
         Call this after reading the assignments, and before acting on them.
         """
         item = (await self._store.get([self._key])).get(self._key)
-        token, _, count = (item.value or b"" if item else b"").decode().partition(" ")
+        marker = item.value if item and item.value else b""
+        token, _, count = marker.decode().partition(" ")  # A random token, and a counter.
         if self._token:
             if token == self._token and count.isdecimal() and int(count) >= self._count:
                 self._count = int(count)
                 return True
             known = False
+        elif not local or assigned:
+            known = True
         else:  # Units without a marker were loaded by an older fleetd.
-            known = not local or bool(assigned) or bool((await self._store.read("units/"))[0])
+            stored_units, _ = await self._store.read("units/")
+            known = bool(stored_units)
         if not known:
             self._settled_at = now() + SETTLE_S
             self.kept = {
@@ -84,7 +90,8 @@ class RegistryLossGuard:
             }
             self._remember()
             self._log_replacement()
-        await self._write(os.urandom(8).hex(), 0, ())
+        new_token = os.urandom(8).hex()
+        await self._write(new_token, count=0, guards=())
         return known
 
     def advance(self) -> None:
@@ -99,7 +106,10 @@ class RegistryLossGuard:
 
     async def may_start_exclusive(self, name: str) -> bool:
         """Return whether it is certain that no other machine keeps a copy of a unit."""
-        return now() >= self._settled_at and not (await announcements(self._store, name))[0]
+        if now() < self._settled_at:
+            return False
+        kept_copies, _ = await announcements(self._store, name)
+        return not kept_copies
 
     async def announce(self, local: Mapping[str, LocalUnit], lease: int) -> int:
         """Publish the kept units, with all that is needed to submit them. Return the revision."""
@@ -112,7 +122,8 @@ class RegistryLossGuard:
         if not puts:
             return 0
         await self._store.commit(puts)
-        return (await self._store.read(self._key))[1]
+        _, revision = await self._store.read(self._key)
+        return revision
 
     async def run(self, revision: int, withdrawn: Callable[[str], object]) -> None:
         """Advance the marker and follow the kept units until cancelled.
@@ -164,7 +175,8 @@ class RegistryLossGuard:
 
     async def _write(self, token: str, count: int, guards: tuple[Guard, ...]) -> None:
         change = Change(guards, ((self._key, f"{token} {count}".encode()),))
-        if not (await self._store.commit([change]))[0]:
+        applied = await self._store.commit([change])
+        if not applied[0]:
             raise StoreError("this machine's marker in the registry has changed")
         self._token = token
         self._count = count

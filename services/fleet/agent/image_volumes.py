@@ -30,6 +30,10 @@ if [ -z "$mounts" ]; then exec rm -f "$file"; fi
 printf '[containers]\\nmounts=[%s]\\n' "$mounts" >"$file.conf"
 printf "CONTAINERS_CONF_OVERRIDE='%s'\\n" "$file.conf" >"$file"
 """
+"""Takes the file to write, the image, a prefix for volume names, and the paths already mounted.
+
+It writes the mounts to `FILE.conf`, and an environment variable that points podman at it to `FILE`.
+"""
 
 
 def drop_in(unit: Unit, options: Sequence[Option], file: Path) -> str:
@@ -38,8 +42,11 @@ def drop_in(unit: Unit, options: Sequence[Option], file: Path) -> str:
     if not image or unit.requirements.data not in (Data.LOCAL, Data.AS_IMAGE):
         return ""
     prefix = volumes.name_for(unit.name)
-    given = (volume.split(":")[1] for volume in volumes.mounted(options) if ":" in volume)
-    # The paths in `given` come from the unit's own command, so they are escaped already.
-    words = (*map(quoted, (_SCRIPT, "-", str(file), image, prefix)), *(f'"{p}"' for p in given))
+    words = [quoted(word) for word in (_SCRIPT, "-", str(file), image, prefix)]  # "-" is `$0`.
+    for volume in volumes.mounted(options):
+        if ":" in volume:
+            target = volume.split(":")[1]  # SOURCE:TARGET[:OPTIONS]
+            # It comes from the unit's own command, so it is escaped already.
+            words.append(f'"{target}"')
     path = str(file).replace("%", "%%")
     return f"[Service]\nEnvironmentFile=-{path}\nExecStartPre=/bin/sh -c {' '.join(words)}\n"

@@ -16,7 +16,10 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class LastAddress:
-    """A copy of the disk has the same file, so only one from the present boot is proof."""
+    """A file with the address and the ID of the boot in which it was saved.
+
+    A copy of the disk has the same file, so it proves something only if it is from this boot.
+    """
 
     def __init__(self, path: Path, boot_id: Path = _BOOT_ID) -> None:
         self._path = path
@@ -32,7 +35,8 @@ class LastAddress:
         return self._saved_boot == self._boot
 
     def save(self, address: str) -> None:
-        if address and not (address == self.address and self.is_of_this_boot):
+        is_saved = address == self.address and self.is_of_this_boot
+        if address and not is_saved:
             self.address = address
             self._saved_boot = self._boot
             with suppress(OSError):

@@ -66,6 +66,7 @@ class RunHistory:
     _job: str | None = ""
     """The path of fleet's start job, or None until systemd has returned it."""
     _early: list[JobEnded] = field(default_factory=list)
+    """The jobs that ended before systemd had returned that path."""
 
     @classmethod
     def starting(cls, active: str) -> RunHistory:
@@ -96,8 +97,8 @@ class RunHistory:
         if active in ("activating", "active") and self._active in ("inactive", "failed"):
             self.outcome = Outcome.NONE
             self.cause = ""
-        if sub == "auto-restart" != self._sub:
-            self.restarts = self.restarts + 1
+        if sub == "auto-restart" and self._sub != "auto-restart":
+            self.restarts += 1
             self.restarted_at = now
         if properties.get("ConditionTimestamp") and not properties.get("ConditionResult"):
             self._skipped_by = self._skipped_by or "one of its Condition…= settings"
@@ -105,7 +106,8 @@ class RunHistory:
             self._skipped_by = "its ExecCondition="
         elif sub in _PROGRAM_STARTED or active == "active":
             self._skipped_by = ""
-        self.was_up |= active == "active"
+        if active == "active":
+            self.was_up = True
         self._active = active
         self._sub = sub
 
@@ -142,14 +144,16 @@ class RunHistory:
             return Outcome.NOT_STARTED, self.failure or f"systemd cannot load it: {status.load}"
         if self.outcome is Outcome.NOT_STARTED:
             return self.outcome, self.cause
-        restarts = f"systemd has restarted it {self.restarts} times"
+        restart_note = f"systemd has restarted it {self.restarts} times"
         if status.active == "failed":
             failure = self.failure or "it failed"
             if started and self.outcome is Outcome.STOPPED:
                 return self.outcome, f"{failure}: {self.cause}"
-            return Outcome.NONE, f"{failure}, and {restarts}" if self.restarts > 1 else failure
+            if self.restarts > 1:
+                return Outcome.NONE, f"{failure}, and {restart_note}"
+            return Outcome.NONE, failure
         if running and self.restarts > 1:
-            return Outcome.CRASH_LOOP, f"{self.failure or 'its program exits'}, and {restarts}"
+            return Outcome.CRASH_LOOP, f"{self.failure or 'its program exits'}, and {restart_note}"
         if "auto-restart" in status.sub:
             outcome = Outcome.CRASH_LOOP if self.failure else Outcome.NONE
             return outcome, f"{self.failure or 'its program exited'}, and systemd will restart it"
@@ -165,7 +169,8 @@ class RunHistory:
 def failed_command(setting: str, commands: Sequence[Sequence[Any]]) -> str:
     """Describe the first failure in a D-Bus property such as `ExecStart`, or return ""."""
     for program, _, ignored, *_, code, status in commands:
-        if ignored or not (code and status):
+        has_failed = code and status  # `code` says how it ended, and is 0 if it has not.
+        if ignored or not has_failed:
             continue
         if code != _CLD_EXITED:
             return f"{setting}={program} was killed by signal {status} ({signal.strsignal(status)})"

@@ -38,11 +38,15 @@ class Ownership:
         if name.type in _REMOVED_TYPES:
             return f"systemd no longer supports {name.type} units"
         installed = self._files.has(unit.name)
-        other = self._other_file(unit.name, unit.name)
-        if other and not (installed and await self._uses_our_file(unit.name)):
-            return _taken(unit.name, other)
+        other = self._other_file(unit.name, owner=unit.name)
+        if other:
+            ours_is_in_use = installed and await self._uses_our_file(unit.name)
+            if not ours_is_in_use:
+                return _taken(unit.name, other)
         for alias in units.links(unit.name, unit.contents):
-            if "/" not in alias and (other := self._other_file(alias, unit.name)):
+            if "/" in alias:
+                continue  # A link in a directory such as `.wants` is not an alias.
+            if other := self._other_file(alias, owner=unit.name):
                 return f"Alias={alias}: {_taken(alias, other)}"
         # systemd creates a slice for any unit that names it, so a running slice proves nothing.
         if not installed and name.type != "slice" and await self._is_running(unit.name):
@@ -51,7 +55,7 @@ class Ownership:
 
     async def displaced(self, name: str) -> str:
         """Check whether the machine's own unit has taken the place of an installed unit."""
-        other = self._other_file(name, name)
+        other = self._other_file(name, owner=name)
         if other is None or await self._uses_our_file(name):
             return ""
         if await self._is_running(name) and await self._started_before(name, other):
@@ -89,7 +93,8 @@ class Ownership:
         return str(await self._systemd.get(name, "ActiveState")) in RUNNING
 
     async def _started_before(self, name: str, file: Path) -> bool:
-        started = await self._systemd.get(name, "InactiveExitTimestamp") / 1e6
+        started_us = await self._systemd.get(name, "InactiveExitTimestamp")
+        started = started_us / 1e6
         with suppress(FileNotFoundError):
             return bool(started < file.lstat().st_ctime)
         return True

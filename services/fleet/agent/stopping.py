@@ -49,23 +49,24 @@ class Stopper:
         Raises:
             SystemdError, ContainerError: something may still be running.
         """
-        fenced = deadline is not None or unit.requirements.cut_off is CutOff.STOP
-        fence = asyncio.create_task(self._kill_before(unit, deadline)) if fenced else None
+        has_deadline = deadline is not None or unit.requirements.cut_off is CutOff.STOP
+        killer = asyncio.create_task(self._kill_before(unit, deadline)) if has_deadline else None
         try:
             await self._stop(unit, wait_for)
         except (SystemdError, OSError):
-            if fence is not None and deadline is not None:
-                await asyncio.wait((fence,), timeout=max(0.0, deadline - now()) + _POLL_S)
+            if killer is not None and deadline is not None:
+                # The stop has failed, so give the killer time to end the unit before the deadline.
+                await asyncio.wait((killer,), timeout=max(0.0, deadline - now()) + _POLL_S)
             raise
         finally:
-            await cancel(fence)
+            await cancel(killer)
 
     async def _stop(self, unit: Unit, wait_for: WaitFor) -> None:
         await self.request(unit.name)
         options = units.parse(unit.contents)
         if not any(service.setting(options, key) for key in ("TimeoutStopSec", "TimeoutSec")):
             # Do not let a container that ignores SIGTERM use up systemd's default timeout.
-            await wait_for(lambda s: s.active not in RUNNING or s.sub.startswith(_AFTER_EXEC_STOP))
+            await wait_for(_is_past_exec_stop)
             with suppress(ContainerError):
                 await self._containers.stop(unit)
         await wait_for(lambda status: status.active not in RUNNING)
@@ -84,9 +85,12 @@ class Stopper:
                 await self._systemd.reload()
                 await self._systemd.stop(name)
                 self._files.write_drop_in(name, "", "-stop")
-            elif (status := (await self._systemd.status([name])).get(name)) is not None:
-                if status.active in RUNNING:  # systemd also refuses to stop what it cannot load.
-                    raise
+                return
+            # systemd also refuses to stop what it cannot load, which matters only if it is running.
+            statuses = await self._systemd.status([name])
+            status = statuses.get(name)
+            if status is not None and status.active in RUNNING:
+                raise
 
     async def stop_containers(self, unit: Unit) -> None:
         """Stop a unit's containers. Raises ContainerError."""
@@ -100,14 +104,16 @@ class Stopper:
 
     async def _kill_before(self, unit: Unit, deadline: float | None) -> None:
         def time_left() -> float:
-            return (self._files.lease if deadline is None else deadline) - self._margin - now()
+            end = self._files.lease if deadline is None else deadline
+            return end - self._margin - now()
 
         # On an overloaded machine, finding the processes takes longer than the margin. So they
         # are found in advance, and those of all units are killed before anything else is done.
         processes = self._containers.find_processes(unit)
-        async with running(self._containers.of(unit)):  # A hung engine must not delay anything.
-            while (left := time_left()) > 0:
-                await asyncio.sleep(min(left, _POLL_S))
+        # `of` updates what `listed_processes` knows. It is not awaited, as the engine may hang.
+        async with running(self._containers.of(unit)):
+            while (seconds := time_left()) > 0:
+                await asyncio.sleep(min(seconds, _POLL_S))
             kill_processes(processes | self._containers.listed_processes(unit))
             await asyncio.sleep(self._margin / 10)
             await self._keep_killing(unit)
@@ -125,3 +131,7 @@ class Stopper:
                     await self._containers.stop(unit, "--time=0")
             self._containers.kill(unit)
             await asyncio.sleep(_KILL_AGAIN_S)
+
+
+def _is_past_exec_stop(status: UnitStatus) -> bool:
+    return status.active not in RUNNING or status.sub.startswith(_AFTER_EXEC_STOP)

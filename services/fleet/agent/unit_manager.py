@@ -109,12 +109,12 @@ class UnitManager:
         for name, text in self._files.units():
             try:
                 options = units.parse(text)
-                found = Unit(name, text, requirements=units.stored_requirements(name, options))
+                unit = Unit(name, text, requirements=units.stored_requirements(name, options))
             except units.UnitError as error:
                 log.warning("cannot read %s: %s", name, error)
-                found = Unit(name, text)
+                unit = Unit(name, text)
                 options = ()
-            self._states.restore(_entry(found, options))
+            self._states.restore(_entry(unit, options))
             if self._files.stopping(name) and not await self._ownership.displaced(name):
                 with suppress(SystemdError):
                     await self._stopper.request(name)
@@ -272,7 +272,9 @@ class UnitManager:
         if cleanup := self._cleanups.get(name):
             await cleanup
         obstacle = await self._ownership.conflict(entry.unit)
-        if obstacle := obstacle or await self._ownership.overridden(name):
+        if not obstacle:
+            obstacle = await self._ownership.overridden(name)
+        if obstacle:
             entry.run.rejected(obstacle)
             log.warning("not starting %s: %s", name, obstacle)
             return

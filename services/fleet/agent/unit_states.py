@@ -25,7 +25,8 @@ from services.lib.systemd.manager import JobEnded, Signal, Systemd, UnitStatus
 
 _POLL_S = 5.0
 """The polling interval for a unit that is being waited for, in case a D-Bus signal is missed."""
-_SAMPLE_S, _SAMPLE_PER_UNIT_S = 10.0, 0.5
+_SAMPLE_S = 10.0
+_SAMPLE_PER_UNIT_S = 0.5
 """The usage sampling interval: a base, plus a delay per unit that keeps the CPU cost bounded."""
 _NOT_LOADED = UnitStatus("error", "inactive", "dead")
 
@@ -93,7 +94,8 @@ class UnitStates:
     def restore(self, entry: Entry) -> None:
         """Add an installed unit, with what a previous agent recorded about it."""
         name = entry.unit.name
-        entry.saved = saved = self._files.run(name)
+        saved = self._files.run(name)
+        entry.saved = saved
         entry.since = self._files.started(name)
         entry.stopping = self._files.stopping(name)
         entry.stop_request = saved.get("stop_request", 0.0)
@@ -130,7 +132,8 @@ class UnitStates:
             while True:
                 await self._wakeup.wait()
                 self._wakeup.clear()
-                names, self._dirty = self._dirty, set()
+                names = self._dirty
+                self._dirty = set()
                 await self.refresh(names)
 
     def refresh_soon(self, names: Iterable[str]) -> None:
@@ -150,10 +153,11 @@ class UnitStates:
         """Read the status of some units from systemd, and update their states."""
         entries = [self.entries[name] for name in names if name in self.entries]
         installed = [entry.unit.name for entry in entries if not entry.refusal]
-        found = await self._systemd.status(installed) if installed else {}
-        self._status_reads = reading = self._status_reads + 1
+        statuses = await self._systemd.status(installed) if installed else {}
+        self._status_reads += 1
+        reading = self._status_reads
         for entry in entries:
-            entry.status = found.get(entry.unit.name, _NOT_LOADED)
+            entry.status = statuses.get(entry.unit.name, _NOT_LOADED)
         # Copy these values now, because other tasks may change the entries during each `await`.
         readings = [(entry, entry.status, entry.since) for entry in entries]
         for entry, status, since in readings:
@@ -165,8 +169,8 @@ class UnitStates:
             if is_current and self.entries.get(entry.unit.name) is entry:
                 entry.published = reading
                 self._publish(entry, _NOT_LOADED if displaced else status, displaced)
-        refreshed, self._refreshed = self._refreshed, asyncio.Event()
-        refreshed.set()
+        self._refreshed.set()  # This wakes `wait_for`, whose next wait is on the new event.
+        self._refreshed = asyncio.Event()
 
     async def wait_for(self, entry: Entry, condition: Callable[[UnitStatus], bool]) -> None:
         """Wait until a unit's status satisfies `condition`."""
@@ -202,8 +206,9 @@ class UnitStates:
         # new stamp with the idle status from before that run.
         stamp = timer.stamp()
         name = timer.settings.job
-        found = (await self._systemd.status([name])).get(name, _NOT_LOADED)
-        is_running = found.active in RUNNING and found.sub != "exited"
+        statuses = await self._systemd.status([name])
+        job_status = statuses.get(name, _NOT_LOADED)
+        is_running = job_status.active in RUNNING and job_status.sub != "exited"
         job = self.entries.get(name)
         # While `is_triggered` is set, a move to another machine waits for the job to end. For a
         # server that a timer merely starts, that wait would be in vain. So the flag is set only if
@@ -224,7 +229,7 @@ class UnitStates:
         timer = entry.timer
         run.was_up |= status.active == "active"
         run.settle(status, now())
-        outcome, cause = run.verdict(status, bool(entry.since), entry.ends)
+        outcome, cause = run.verdict(status, started=bool(entry.since), ends=entry.ends)
         active = status.active
         sub = status.sub
         if displaced or (entry.override and active in RUNNING):
@@ -237,12 +242,19 @@ class UnitStates:
         elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
             # systemd calls a unit that could not even be started `inactive`. Older clients do not
             # read `outcome`, so they would miss the failure.
-            active = sub = "failed"
+            active = "failed"
+            sub = "failed"
         published = self.local.get(unit.name)
         before = published.state if published else None
         follows_image = unit.requirements.data is Data.AS_IMAGE
         state = UnitState(
-            *(unit.name, self._machine_id, unit.hash, status.load, active, sub, entry.since),
+            name=unit.name,
+            machine=self._machine_id,
+            hash=unit.hash,
+            load=status.load,
+            active=active,
+            sub=sub,
+            since=entry.since,
             used=before.used if before else Resources(),
             outcome=outcome,
             cause=cause,
@@ -254,7 +266,10 @@ class UnitStates:
         # has succeeded, -1 makes every request look new, so that a failed stop is tried again.
         stop_request = -1.0 if entry.stopping else entry.stop_request
         local = LocalUnit(
-            *(self.amend(unit, state), unit.requirements.cut_off, stop_request, unit.contents),
+            state=self.amend(unit, state),
+            cut_off=unit.requirements.cut_off,
+            stop_request=stop_request,
+            contents=unit.contents,
             job=timer.settings.job if timer else "",
             is_triggered=timer is not None and timer.is_triggered,
             is_job=entry.is_job and not entry.stopping,
@@ -298,9 +313,10 @@ class UnitStates:
                 for name, local in self.local.items()
                 if local.state.outcome is not Outcome.REFUSED
             }
-            found = meter.sample(reported, now()) if reported else {}
+            measured = meter.sample(reported, now()) if reported else {}
             for name, local in list(self.local.items()):
-                if (used := found.get(name, Resources())) != local.state.used:
+                used = measured.get(name, Resources())
+                if used != local.state.used:
                     self.local[name] = replace(local, state=replace(local.state, used=used))
                     self.changed(self.entries[name], local.state)
             # The count of restarts is reset once a unit has stayed up, which no signal announces.

@@ -47,17 +47,18 @@ class UsageMeter:
             name: _field(f"{path}/cpu.stat", "usage_usec") / 1e6 for name, path in cgroups.items()
         }
         self._find_ports(cgroups)
-        found = {}
+        usage = {}
         for name, cgroup in cgroups.items():
-            seconds = max(0.0, cpu_seconds[name] - self._cpu_seconds.get(name, cpu_seconds[name]))
-            found[name] = Resources(
-                cpu=quantize(seconds / (now - self._sampled), reported[name].cpu, CPU_STEP),
+            earlier_seconds = self._cpu_seconds.get(name, cpu_seconds[name])
+            busy_seconds = max(0.0, cpu_seconds[name] - earlier_seconds)
+            usage[name] = Resources(
+                cpu=quantize(busy_seconds / (now - self._sampled), reported[name].cpu, CPU_STEP),
                 memory=int(quantize(_memory(cgroup), reported[name].memory, MEMORY_STEP)),
                 ports=self._ports.get(name, frozenset()),
             )
         self._sampled = now
         self._cpu_seconds = cpu_seconds
-        return found
+        return usage
 
     def _find_ports(self, cgroups: Mapping[str, str]) -> None:
         """Map listening ports to units.
@@ -92,18 +93,21 @@ def _listeners() -> Iterator[tuple[str, int]]:
         with suppress(OSError), open(table) as rows:
             next(rows)
             for fields in map(str.split, rows):
-                if fields[3] != _LISTEN:
+                state = fields[3]
+                if state != _LISTEN:
                     break  # Listeners come first, so skip the possibly many connections.
-                yield f"socket:[{fields[9]}]", int(fields[1].rpartition(":")[2], 16)
+                inode = fields[9]
+                hex_port = fields[1].rpartition(":")[2]  # The local address is like 0100007F:1F90.
+                yield f"socket:[{inode}]", int(hex_port, 16)
 
 
 def _memory(cgroup: str) -> int:
     """Return a cgroup's anonymous memory in bytes. Page cache is reclaimable and is excluded."""
-    return _field(f"{cgroup}/memory.stat", "anon") or sum(
-        # In a container, systemd may have no memory controller.
-        _field(f"/proc/{pid}/status", "RssAnon:") << 10
-        for pid in _processes(cgroup)
-    )
+    if anonymous := _field(f"{cgroup}/memory.stat", "anon"):
+        return anonymous
+    # In a container, systemd may have no memory controller.
+    kibibytes = sum(_field(f"/proc/{pid}/status", "RssAnon:") for pid in _processes(cgroup))
+    return kibibytes * 1024
 
 
 def _open_files(cgroup: str) -> Iterator[str]:

@@ -36,6 +36,7 @@ def parser() -> argparse.ArgumentParser:
 
 def fake_machines(count: int) -> list[FleetMachine]:
     """Return `count` machines with realistic IDs and IP addresses."""
+    # The digits of an ID are reversed, so that short IDs, which are prefixes, differ too.
     return [
         FleetMachine(f"{n:032x}"[::-1], f"192.0.2.{n % 255}", version=AGENT_VERSION)
         for n in range(1, count + 1)

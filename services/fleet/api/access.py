@@ -63,18 +63,19 @@ class Access:
     def warnings(self, *, in_cluster: bool) -> list[str]:
         """Describe the rules that look like a restriction, but are not in force."""
         limited = {f"the certificate {name}": role for name, role in self.certificates.items()}
-        limited |= {"a token": min(self.tokens.values())} if self.tokens else {}
-        found = [
+        if self.tokens:
+            limited["a token"] = min(self.tokens.values())
+        warnings = [
             f"access_file limits {who} to {role.name.lower()}, but anyone is"
             f" {self.anyone.name.lower()}"
             for who, role in limited.items()
             if role < self.anyone
         ]
         if in_cluster and self.certificates:
-            found.append(
+            warnings.append(
                 "access_file's certificates do not count on port 49153: use `fleetctl user`"
             )
-        return found
+        return warnings
 
     def token_role(self, authorization: str) -> Role:
         """Return the role of the token in an `Authorization` header."""
@@ -96,7 +97,7 @@ def read(path: Path) -> Access:
         fields = line.partition("#")[0].split()
         if not fields:
             continue
-        roles = {role.name.lower(): role for role in Role if role}
+        roles = {role.name.lower(): role for role in Role if role is not Role.NONE}
         role = roles.get(fields[0].lower())
         kind = fields[1].lower() if len(fields) > 1 else ""
         if role is None or len(fields) != _FIELD_COUNTS.get(kind):

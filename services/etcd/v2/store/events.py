@@ -59,17 +59,17 @@ def event_at(
 def events_of(keyspace: Keyspace, revision: int, records: Sequence[bytes], now: int) -> list[Event]:
     """Return the events of a revision, given all the records that it wrote."""
     changed = {key_of(record): record for record in records}
-    stored = changed.get(DELETION)
-    deletion = None if stored is None or isinstance(stored, Tombstone) else read_deletion(stored)
+    marker = changed.get(DELETION)
+    deletion = None if marker is None or isinstance(marker, Tombstone) else read_deletion(marker)
     events: list[Event] = []
 
     removed = _removed_directories(Tree(keyspace, revision), changed, deletion)
     for path in sorted(removed):
         if not _is_below(path, removed):
-            events += _deleted(keyspace, revision, path, True, changed, deletion, now)
+            events += _deleted(keyspace, revision, path, changed, deletion, now, is_dir=True)
 
     for count, (key, record) in enumerate(changed.items(), 1):
-        if not count % 500:
+        if count % 500 == 0:
             keyspace.pause()
         is_dir = key.startswith(DIRS)
         path = key[len(DIRS) :] if is_dir else key
@@ -77,12 +77,17 @@ def events_of(keyspace: Keyspace, revision: int, records: Sequence[bytes], now: 
             continue
         if not isinstance(record, Tombstone):
             events += _written(keyspace, revision, path, is_dir, changed, now)
-        elif not is_dir and not _is_below(path, removed) and _put(changed, DIRS + path) is None:
-            events += _deleted(keyspace, revision, path, False, changed, deletion, now)
+            continue
+        if is_dir or _is_below(path, removed):
+            continue  # The removed directories were reported above.
+        replaced_by_directory = _put_record(changed, DIRS + path) is not None
+        if not replaced_by_directory:
+            events += _deleted(keyspace, revision, path, changed, deletion, now, is_dir=False)
     return events
 
 
-def _put(changed: dict[bytes, bytes], key: bytes) -> bytes | None:
+def _put_record(changed: dict[bytes, bytes], key: bytes) -> bytes | None:
+    """Return the record that the revision put at `key`, or None if it did not put one."""
     record = changed.get(key)
     return None if isinstance(record, Tombstone) else record
 
@@ -97,7 +102,7 @@ def _removed_directories(
 
 
 def _is_below(path: bytes, directories: set[bytes]) -> bool:
-    return len(directories) > 0 and any(found != path for found in along(path, directories))
+    return len(directories) > 0 and any(match != path for match in along(path, directories))
 
 
 def _written(
@@ -108,26 +113,27 @@ def _written(
     changed: dict[bytes, bytes],
     now: int,
 ) -> list[Event]:
-    stored = _put(changed, (DIRS if is_dir else KEYS) + path)
+    stored = _put_record(changed, (DIRS if is_dir else KEYS) + path)
     metadata = None if stored is None else read_metadata(stored)
     if is_dir and (metadata is None or metadata.action == SILENT):
         return []
     action = SET if metadata is None or metadata.action == SILENT else metadata.action
-    written = 0 if metadata is None else metadata.written
-    event = event_at(keyspace, revision, action, path, is_dir, written or now)
+    written_at = 0 if metadata is None else metadata.written
+    event = event_at(keyspace, revision, action, path, is_dir, written_at or now)
     if event is None:
         return []
-    return [event if written else _with_live_previous(event)]
+    return [event if written_at else _with_live_previous(event)]
 
 
 def _deleted(
     keyspace: Keyspace,
     revision: int,
     path: bytes,
-    is_dir: bool,
     changed: dict[bytes, bytes],
     deletion: Deletion | None,
     now: int,
+    *,
+    is_dir: bool,
 ) -> list[Event]:
     if deletion is not None and deletion.path == path:
         event = event_at(keyspace, revision, deletion.action, path, is_dir, deletion.written)

@@ -66,22 +66,30 @@ class Expiry:
     def due(self, now: int, monotonic: float, leading: bool) -> list[Transaction]:
         """Return the transactions to propose now. Those that have no effect are repeated later."""
         self._follow(now, monotonic)
-        if leading != self._leading or len(self._heap) > 2 * len(self._tracked) + 100:
+        mostly_obsolete = len(self._heap) > 2 * len(self._tracked) + 100
+        if leading != self._leading or mostly_obsolete:
             self._reschedule(leading)
-        due: list[Transaction] = []
+        expired: list[Transaction] = []
         stale: list[Transaction] = []
         horizon = now if leading else now - FOLLOWER_DELAY
-        while self._heap and self._heap[0][0] <= horizon and len(due) + len(stale) < _MAX_PER_CALL:
+        while self._heap and len(expired) + len(stale) < _MAX_PER_CALL:
+            next_due, _ = self._heap[0]
+            if next_due > horizon:
+                break
             when, key = heappop(self._heap)
             tracked = self._tracked.get(key)
             if tracked is None or tracked.due != when:
                 continue
             if _is_early(tracked, monotonic, leading):
-                self._track(key, tracked, now + int((tracked.follower_due - monotonic) * SECOND))
+                seconds_left = tracked.follower_due - monotonic
+                self._track(key, tracked, now + int(seconds_left * SECOND))
                 continue
             self._track(key, tracked, now + RETRY)
-            (stale if tracked.stale else due).append(self._deletion(key, tracked))
-        return due + _combined(stale)
+            if tracked.stale:
+                stale.append(self._deletion(key, tracked))
+            else:
+                expired.append(self._deletion(key, tracked))
+        return expired + _combined(stale)
 
     def _deletion(self, key: bytes, tracked: _Tracked) -> Transaction:
         txn = Transaction()
@@ -114,6 +122,7 @@ class Expiry:
     # --- following the store
 
     def _follow(self, now: int, monotonic: float) -> None:
+        """Examine the metadata keys that may have changed since the last call."""
         keyspace = self._keyspace
         if self._seen == keyspace.revision:
             return
@@ -125,6 +134,7 @@ class Expiry:
             position = (self._seen + 1, 0)
             while chunk := keyspace.log.read(position, keyspace.revision):
                 for key in map(key_of, chunk.records):
+                    # A change of a v2 key can make its metadata stale.
                     keys.add(KEYS + key if key.startswith(b"/") else key)
                 position = chunk.next_position()
                 keyspace.pause()
@@ -145,10 +155,16 @@ class Expiry:
         if known is not None and (known.record, known.stale) == (record, stale):
             self._tracked[key] = known
         elif stale:
-            self._track(key, _Tracked(record, True, 0, 0.0), now)
+            self._track(key, _Tracked(record, stale=True, due=0, follower_due=0.0), now)
         elif (metadata := read_metadata(record)) is not None and metadata.expiration:
-            ttl = (metadata.expiration - (metadata.written or now)) / SECOND
-            tracked = _Tracked(record, False, 0, monotonic + ttl, self.has_caught_up)
+            ttl_seconds = (metadata.expiration - (metadata.written or now)) / SECOND
+            tracked = _Tracked(
+                record,
+                stale=False,
+                due=0,
+                follower_due=monotonic + ttl_seconds,
+                is_witnessed=self.has_caught_up,
+            )
             self._track(key, tracked, metadata.expiration)
 
 

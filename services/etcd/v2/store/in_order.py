@@ -89,23 +89,24 @@ class Sequencer:
 
         tree = self._writer.tree()
         sequence = tree.record(SEQUENCE)
-        previous = b""
-        number = max(tree.revision, read_sequence(sequence))
+        previous_name = b""
+        last_number = max(tree.revision, read_sequence(sequence))
         for write in batch:
-            free = _next_free(tree, write.request.path, number)
-            plan = write.plan(tree, write.request.path + b"/%020d" % free)
+            number = _next_free(tree, write.request.path, last_number)
+            plan = write.plan(tree, write.request.path + b"/%020d" % number)
             if plan is None:
                 continue
-            if previous:
-                plan.txn.require_value(SEQUENCE, previous)
+            if previous_name:
+                plan.txn.require_value(SEQUENCE, previous_name)
             else:
                 plan.txn.require_unchanged(SEQUENCE, sequence)
-            number = free
-            previous = b"%020d" % free
-            plan.txn.put(SEQUENCE, previous)
+            last_number = number
+            previous_name = b"%020d" % number
+            plan.txn.put(SEQUENCE, previous_name)
             outstanding += 1
             write.propose(plan, partial(applied, write))
         if outstanding:
+            # A proposal that is refused at once may already have set the event.
             all_applied.clear()
             await all_applied.wait()
         return lost
@@ -114,7 +115,8 @@ class Sequencer:
 
     def _turns(self) -> list[bytes]:
         """Return the records of the waiting members, oldest first."""
-        query = RangeQuery(TURNS, TURNS[:-1] + b"0")
+        prefix_end = TURNS.removesuffix(b"/") + b"0"
+        query = RangeQuery(TURNS, prefix_end)
         return sorted(self._writer.machine.store.range(query).records, key=create_revision)
 
     async def _wait_for_turn(self, info: AuthInfo) -> None:
@@ -125,14 +127,16 @@ class Sequencer:
             txn.put(self._turn, b"")
             if not await self._commit(txn, info):
                 return
-        first = b""
-        since = 0.0
+        current_turn = b""
+        turn_started = 0.0
         while (turns := self._turns()) and key_of(turns[0]) != self._turn:
-            if turns[0] != first:
-                first = turns[0]
-                since = backend.now()
-            elif backend.now() - since > TURN_SECONDS and not await self._end_turn(first, info):
-                return
+            if turns[0] != current_turn:
+                current_turn = turns[0]
+                turn_started = backend.now()
+            elif backend.now() - turn_started > TURN_SECONDS:
+                ended = await self._end_turn(current_turn, info)
+                if not ended:
+                    return
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _end_turn(self, record: bytes, info: AuthInfo) -> bool:

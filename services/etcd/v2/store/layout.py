@@ -59,7 +59,10 @@ class Metadata:
 
 
 def read_metadata(record: bytes) -> Metadata | None:
-    """Parse the record of a key under `KEYS` or `DIRS`."""
+    """Parse the record of a key under `KEYS` or `DIRS`.
+
+    Its value is `ACTION CREATED EXPIRATION WRITTEN`, such as `create 0 0 1700000000000000000`.
+    """
     fields = value(record).split(b" ", 4)
     if len(fields) < 4 or fields[0] not in _PUT_ACTIONS:
         return None
@@ -100,7 +103,10 @@ class Deletion:
 
 
 def read_deletion(record: bytes) -> Deletion | None:
-    """Parse a record of `DELETION`."""
+    """Parse a record of `DELETION`.
+
+    Its value is `ACTION WRITTEN KIND PATH`, such as `delete 1700000000000000000 dir /a/b`.
+    """
     fields = value(record).split(b" ", 3)
     if len(fields) < 4 or fields[0] not in _DELETE_ACTIONS or not model.is_clean(fields[3]):
         return None
@@ -112,7 +118,7 @@ def read_deletion(record: bytes) -> Deletion | None:
 
 
 def read_sequence(record: bytes | None) -> int:
-    """Parse the record of `SEQUENCE`. Return 0 if there is no valid one."""
+    """Parse the record of `SEQUENCE`. Return 0 unless it is a number padded to 20 digits."""
     name = b"" if record is None else value(record)
     return int(name) if len(name) == 20 and name.isdigit() and name.startswith(b"0") else 0
 

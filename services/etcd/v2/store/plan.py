@@ -38,7 +38,8 @@ class Plan:
     """The transaction for one write at `path`. The constructor raises V2Error or EtcdError.
 
     An update copies the key's createdIndex from the tree. If `strict` is set, it requires that the
-    key has not been written since. Otherwise it cannot starve, but misses a concurrent set's index.
+    key has not been written since. Without `strict`, other writes cannot make it fail again and
+    again, but it keeps the old createdIndex if a concurrent set gave the key a new one.
 
     If `full` is set, the store accepts no puts, and a deletion is planned without any.
     """
@@ -56,7 +57,8 @@ class Plan:
         self.txn: Final = Transaction()
         self.is_dir = False
         """Whether the node that is written or deleted is a directory."""
-        if not path and self.action != COMPARE_AND_DELETE:
+        is_root = not path
+        if is_root and self.action != COMPARE_AND_DELETE:
             raise tree.error(Code.ROOT_READ_ONLY, b"/")
         if self.action == SET or self.action == CREATE:
             self._create()
@@ -80,17 +82,18 @@ class Plan:
         replace = self.action == SET
         refresh = replace and request.refresh
         if refresh:
-            tree.find(path)
+            tree.find(path)  # Raises if there is nothing to refresh.
         is_key = tree.record(path) is not None
         if is_key and not replace:
             raise tree.error(Code.NODE_EXISTS, path)
-        if refresh or not replace or (is_key and not request.dir):
-            txn.require_exists(path, is_key)
-        if request.dir or not is_key:
+        overwrites_value = is_key and not request.dir
+        if refresh or not replace or overwrites_value:
+            txn.require_exists(path, exists=is_key)
+        if not overwrites_value:
             if tree.directory(path) is not None:
                 raise tree.error(Code.NOT_FILE if replace else Code.NODE_EXISTS, path)
-            txn.require_exists(DIRS + path, False)
-            txn.require_below(path, False)
+            txn.require_exists(DIRS + path, exists=False)
+            txn.require_below(path, exists=False)
             self._make_parents()
 
         expiration = self._expiration()
@@ -104,6 +107,7 @@ class Plan:
             return
         if not refresh:
             txn.put(path, request.value)
+        # A key without metadata reads as a permanent key that was written by a set.
         if expiration or action != SET:
             txn.put(KEYS + path, Metadata(action, 0, expiration, self._now).encode())
         elif tree.record(KEYS + path) is not None:
@@ -114,24 +118,24 @@ class Plan:
         tree = self._tree
         txn = self.txn
         path = self.path[: self.path.rfind(b"/")]
-        blocking = b""
+        blocking_key = b""
         while path:
             if tree.record(DIRS + path) is not None:
-                txn.require_exists(DIRS + path, True)
+                txn.require_exists(DIRS + path, exists=True)
                 break
             if tree.record(path) is not None:
-                blocking = path
-            txn.require_exists(path, False)
+                blocking_key = path
+            txn.require_exists(path, exists=False)
             implied = tree.directory(path)
             created = 0 if implied is None else implied.created
             unless_present = Transaction()
-            unless_present.require_exists(DIRS + path, False)
+            unless_present.require_exists(DIRS + path, exists=False)
             unless_present.put(DIRS + path, Metadata(SILENT, created, 0, self._now).encode())
             txn.nest(unless_present)
             self._check_size()
             path = path[: path.rfind(b"/")]
-        if blocking:
-            raise tree.error(Code.NOT_DIR, blocking)
+        if blocking_key:
+            raise tree.error(Code.NOT_DIR, blocking_key)
 
     # --- update and compare-and-swap
 
@@ -151,7 +155,7 @@ class Plan:
                 self._make_parents()
             txn.put(DIRS + path, metadata)
             return
-        self._require_key(node, strict)
+        self._require_key(node, unchanged=strict)
         if not request.refresh:
             txn.put(path, request.value)
         txn.put(KEYS + path, metadata)
@@ -165,7 +169,7 @@ class Plan:
         txn = self.txn
         node = tree.find(path)
         if not node.dir:
-            self._require_key(node, False)
+            self._require_key(node, unchanged=False)
             txn.delete(path)
             # Without a `Deletion`, deleting the metadata too would look like an expiry.
             if not full:
@@ -178,7 +182,7 @@ class Plan:
                 for key in (path, DIRS + path):
                     if tree.first_below(key) is not None:
                         raise tree.error(Code.DIR_NOT_EMPTY, path)
-                    txn.require_below(key, False)
+                    txn.require_below(key, exists=False)
             delete_directory(txn, path)
         if not full:
             txn.put(DELETION, Deletion(self.action, self._now, node.dir, path).encode())
@@ -204,18 +208,18 @@ class Plan:
         elif request.prev_value:
             txn.require_value(path, request.prev_value)
         else:
-            txn.require_exists(path, True)
+            txn.require_exists(path, exists=True)
 
     def _require_directory(self) -> None:
         """Require that the path is still the same directory."""
         self.is_dir = True
         path = self.path
         txn = self.txn
-        txn.require_exists(path, False)
+        txn.require_exists(path, exists=False)
         stored = self._tree.record(DIRS + path)
         txn.require_created(DIRS + path, 0 if stored is None else create_revision(stored))
         if stored is None:
-            txn.require_below(path, True)
+            txn.require_below(path, exists=True)
 
     def _check_size(self) -> None:
         if self.txn.size > MAX_TRANSACTION_BYTES:

@@ -132,7 +132,8 @@ class V2Store:
             pin.enter_context(keyspace.pin())
             asyncio.get_running_loop().call_soon(pin.close)
         self._watches.on_commit(revision, changes)
+        # Count expiries. Their transactions end by deleting a metadata key.
         key, record, _ = changes[-1]
         if isinstance(record, Tombstone) and key.startswith(PREFIX):
-            events = events_of(keyspace, revision, [change[1] for change in changes], 0)
+            events = events_of(keyspace, revision, [change[1] for change in changes], now=0)
             self._expired += sum(event.action == model.EXPIRE for event in events)

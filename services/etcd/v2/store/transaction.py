@@ -14,7 +14,20 @@ _VERSION_IS_POSITIVE: Final = b"\x08\x01\x20\x00"
 _CREATE_REVISION_IS: Final = b"\x10\x01\x28"
 _MOD_REVISION_IS: Final = b"\x10\x02\x30"
 _VALUE_IS: Final = b"\x10\x03\x3a"
-_RANGE_END: Final = b"\x82\x04"
+
+# The protobuf tags of the fields that have a length, each named after its message and field.
+_COMPARE_KEY: Final = b"\x1a"
+_COMPARE_RANGE_END: Final = b"\x82\x04"
+_TXN_COMPARE: Final = b"\x0a"
+_TXN_SUCCESS: Final = b"\x12"
+_OP_PUT: Final = b"\x12"
+_OP_DELETE: Final = b"\x1a"
+_OP_TXN: Final = b"\x22"
+_DELETE_KEY: Final = b"\x0a"
+_DELETE_RANGE_END: Final = b"\x12"
+
+_SUCCEEDED_IS_TRUE: Final = b"\x10\x01"
+"""The `succeeded` field of a TxnResponse, with its value."""
 
 
 def _field(tag: bytes, payload: bytes) -> bytes:
@@ -25,7 +38,8 @@ def _field(tag: bytes, payload: bytes) -> bytes:
 class Transaction:
     """A TxnRequest with comparisons and a success branch.
 
-    "Below `key`" means all the v3 keys that start with `key` and a slash.
+    "Below `key`" means all the v3 keys that start with `key` and a slash. Their range ends at
+    `key + b"0"`, because "0" is the character after the slash.
     """
 
     __slots__ = ("_fields", "growth", "size")
@@ -49,7 +63,7 @@ class Transaction:
     # --- comparisons
 
     def _require(self, key: bytes, condition: bytes) -> None:
-        self._add(b"\x0a", _field(b"\x1a", key) + condition)
+        self._add(_TXN_COMPARE, _field(_COMPARE_KEY, key) + condition)
 
     def require_exists(self, key: bytes, exists: bool) -> None:
         """Require that a key exists, or that it does not."""
@@ -58,7 +72,7 @@ class Transaction:
     def require_below(self, key: bytes, exists: bool) -> None:
         """Require that some key exists below `key`, or that none does."""
         condition = _VERSION_IS_POSITIVE if exists else _VERSION_IS_ZERO
-        self._require(key + b"/", condition + _field(_RANGE_END, key + b"0"))
+        self._require(key + b"/", condition + _field(_COMPARE_RANGE_END, key + b"0"))
 
     def require_unchanged(self, key: bytes, record: bytes | None) -> None:
         """Require that a key still has this record, or with None that it does not exist."""
@@ -76,25 +90,26 @@ class Transaction:
 
     def put(self, key: bytes, value: bytes) -> None:
         """Write a key."""
+        # A PutRequest: 0x0a is the tag of its key, and 0x12 that of its value.
         request = b"\x0a%b%b\x12%b%b" % (varint(len(key)), key, varint(len(value)), value)
-        self._add(b"\x12", _field(b"\x12", request))
+        self._add(_TXN_SUCCESS, _field(_OP_PUT, request))
         self.growth += KV_OVERHEAD + len(key) + len(value)
 
     def delete(self, key: bytes) -> None:
         """Delete a key, if it exists."""
-        self._add(b"\x12", _field(b"\x1a", _field(b"\x0a", key)))
+        self._add(_TXN_SUCCESS, _field(_OP_DELETE, _field(_DELETE_KEY, key)))
 
     def delete_below(self, key: bytes) -> None:
         """Delete all keys below `key`."""
-        bounds = _field(b"\x0a", key + b"/") + _field(b"\x12", key + b"0")
-        self._add(b"\x12", _field(b"\x1a", bounds))
+        bounds = _field(_DELETE_KEY, key + b"/") + _field(_DELETE_RANGE_END, key + b"0")
+        self._add(_TXN_SUCCESS, _field(_OP_DELETE, bounds))
 
     def nest(self, inner: Transaction) -> None:
         """Run `inner` if its comparisons hold. This transaction succeeds either way."""
-        self._add(b"\x12", _field(b"\x22", inner.encode()))
+        self._add(_TXN_SUCCESS, _field(_OP_TXN, inner.encode()))
         self.growth += inner.growth
 
 
 def succeeded(result: Result) -> bool:
     """Return whether the comparisons of an applied transaction held."""
-    return result.body.startswith(b"\x10\x01")
+    return result.body.startswith(_SUCCEEDED_IS_TRUE)

@@ -2,6 +2,9 @@
 
 A directory exists if it has a metadata key, or if any v3 key starts with its path and a slash. v3
 allows a key at the path of a directory. That path is then a key, and is not listed as a directory.
+A directory without a metadata key is called *implied*.
+
+The character after the slash is "0", so the keys below `path` end before `path + b"0"`.
 """
 
 from __future__ import annotations
@@ -68,7 +71,7 @@ class Tree:
         if record is None:
             return None
         modified = mod_revision(record)
-        node = Node(path, value(record), False, modified, modified)
+        node = Node(path, value(record), is_dir=False, modified=modified, created=modified)
         stored = self.record(KEYS + path)
         if stored is not None and describes(stored, record):
             metadata = read_metadata(stored)
@@ -81,15 +84,16 @@ class Tree:
     def directory(self, path: bytes) -> Node | None:
         """Return the directory at `path` without its children, or None."""
         if not path:
-            return Node(path, None, True, 0, 0)
+            return Node(path, None, is_dir=True, modified=0, created=0)
         stored = self.record(DIRS + path)
         record = self.first_below(path) if stored is None else stored
         if record is None:
             return None
         # As upstream, the modifiedIndex of a directory never changes.
         metadata = None if stored is None else read_metadata(stored)
-        created = (0 if metadata is None else metadata.created) or create_revision(record)
-        node = Node(path, None, True, created, created)
+        recorded_index = 0 if metadata is None else metadata.created
+        created = recorded_index or create_revision(record)
+        node = Node(path, None, is_dir=True, modified=created, created=created)
         if metadata is not None:
             node.expiration = metadata.expiration
         return node
@@ -144,7 +148,7 @@ class Tree:
                 self._step()
             parent.nodes = children
 
-    def _add_children(self, prefix: bytes, path: bytes, found: set[bytes]) -> None:
+    def _add_children(self, prefix: bytes, path: bytes, paths: set[bytes]) -> None:
         """Collect the visible children of `path` under `prefix`, skipping their subtrees."""
         index = self._keyspace.index
         start = prefix + path + b"/"
@@ -156,9 +160,11 @@ class Tree:
             child = key if slash < 0 else key[:slash]
             name = child[name_at:]
             if name and not name.startswith(b"_") and name != b"." and name != b"..":
-                found.add(child[len(prefix) :])
+                paths.add(child[len(prefix) :])
             self._step()
-            key = index.first(child + (b"\0" if slash < 0 else b"0"), end)
+            # Continue just after a key, or after everything below a directory.
+            resume_at = child + (b"\0" if slash < 0 else b"0")
+            key = index.first(resume_at, end)
 
     def _pass_implied(self, directory: bytes) -> None:
         self._implied_bytes += len(directory)
@@ -174,4 +180,4 @@ class Tree:
 def set_ttl(node: Node, now: int) -> None:
     """Set the node's `ttl` as of `now`. As upstream, it is negative if the expiry is overdue."""
     if node.expiration:
-        node.ttl = -((now - node.expiration) // SECOND)
+        node.ttl = -((now - node.expiration) // SECOND)  # The seconds left, rounded up.

@@ -160,24 +160,26 @@ class Watches:
         """Serve the first lagging watch for one step, with all others at nearby revisions."""
         self._scheduled = False
         keyspace = self._keyspace
-        for watch in [each for each in self._lagging if each.next_revision <= keyspace.compacted]:
+        outdated = [watch for watch in self._lagging if watch.next_revision <= keyspace.compacted]
+        for watch in outdated:
             self._send(watch, self._cleared(watch))
         if not self._lagging:
             return
         first = next(iter(self._lagging))
         start = first.next_revision
-        rows, last = self._hub.read_history(start, first.step)
-        at_end = last >= keyspace.revision
+        rows, last_revision = self._hub.read_history(start, first.step)
+        at_end = last_revision >= keyspace.revision
         served = [
             watch
             for watch in self._lagging
-            if start <= watch.next_revision and (watch.next_revision <= last or at_end)
+            if start <= watch.next_revision and (watch.next_revision <= last_revision or at_end)
         ]
         by_path: _ByPath = {}
         for watch in served:
             by_path.setdefault(watch.path, {})[watch] = None
         for revision, group in groupby(rows, itemgetter(0)):
             self._dispatch(by_path, WatcherState.LAGGING, revision, [row[1] for row in group])
+            # Stop early once all these watches have ended or stalled.
             while served and served[-1].state is not WatcherState.LAGGING:
                 served.pop()
             if not served:
@@ -185,7 +187,7 @@ class Watches:
         for watch in served:
             if watch.state is WatcherState.LAGGING:
                 watch.step = min(4 * watch.step, _MAX_STEP)
-                _advance(watch, last)
+                _advance(watch, last_revision)
                 self.move(watch, WatcherState.SYNCED if at_end else WatcherState.LAGGING)
         if self._lagging and not self._scheduled:
             self._scheduled = True
@@ -227,10 +229,13 @@ class Watches:
         """
         key = event.node.key
         past = event.index <= watch.start_index
+        # One of the two paths starts with the other, so their lengths tell how they are related.
         if len(watch.path) == len(key):
             return True
         if len(watch.path) < len(key):
+            # The node is below the watched path. A name that starts with "_" is hidden.
             return watch.recursive and (past or key.find(b"/_", len(watch.path)) < 0)
+        # A directory was deleted, and the watched path may have been in it.
         return past or (
             watch.path.startswith(key + b"/")
             and Tree(self._keyspace, event.index - 1).node(watch.path) is not None
@@ -263,6 +268,7 @@ def _may_concern(by_path: _ByPath, key: bytes) -> bool:
 
 
 def _candidates(by_path: _ByPath, event: Event) -> list[Watch]:
+    """Return the watches at or above the node, and for a deleted directory also those under it."""
     key = event.node.key
     groups = [by_path[path] for path in along(key, by_path)]
     if event.node.dir and (event.action == DELETE or event.action == EXPIRE):
