@@ -47,7 +47,7 @@ async def run(args: argparse.Namespace) -> None:
     """Serve until SIGINT or SIGTERM. Raises StrakeError."""
     access = read(args.access) if args.access else Access()
     listeners = [listen(url) for url in args.listen]
-    listeners += activated(bool(args.cert_file))
+    listeners += activated(tls=bool(args.cert_file))
     if not listeners:
         raise StrakeError("no listen URL given", "pass --listen unix:///tmp/fleet.sock")
     tls = None

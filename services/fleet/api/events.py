@@ -50,10 +50,11 @@ def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> Schedul
     if not key_names:
         return ScheduledUnit(unit, revision=revision)
     assignment_value, state_value = (keys[key].value if key in keys else None for key in key_names)
-    machine = key_names[0].split("/", 2)[1]
+    _, machine, _ = key_names[0].split("/", 2)  # placed/MACHINE/NAME
     assignment = changes.decode_assignment(assignment_value) if assignment_value else None
     state = _state(machine, unit.name, state_value)
-    if assignment and assignment.desired is JobState.INACTIVE is not unit.desired:
+    is_leaving = assignment is not None and assignment.desired is JobState.INACTIVE
+    if is_leaving and unit.desired is not JobState.INACTIVE:
         # The unit is being moved, so it counts as unscheduled until it has a new holder.
         return ScheduledUnit(unit, revision=revision)
     return ScheduledUnit(unit, current(assignment, state), machine, revision)
@@ -72,6 +73,7 @@ class EventTranslator:
 
     async def translate(self, items: Sequence[Item]) -> Sequence[Event]:
         """Return the events for changed keys, with unit events first. Raises StoreError."""
+        # These dicts serve as sets that keep their order.
         names: dict[str, None] = {}
         machine_ids: dict[str, None] = {}
         states: list[Event] = []
@@ -80,7 +82,8 @@ class EventTranslator:
             if kind == "states" and (rest.count("/") != 1 or not rest.isprintable()):
                 continue  # A worker can write any key below its own prefix.
             if kind in _UNIT_KEY_KINDS:
-                names[rest.rpartition("/")[2]] = None
+                unit_name = rest.rpartition("/")[2]
+                names[unit_name] = None
                 self._cache(item)
             elif kind in ("machines", "changed"):
                 machine_ids[rest] = None

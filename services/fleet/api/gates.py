@@ -57,8 +57,8 @@ class Users:
 
     def changed(self) -> None:
         """Announce that a user was removed or changed, so that open streams are checked again."""
-        event, self.next_change = self.next_change, asyncio.Event()
-        event.set()
+        self.next_change.set()
+        self.next_change = asyncio.Event()
 
 
 async def _only_root(peer: Peer) -> Role:
@@ -79,8 +79,10 @@ class ClusterGate:
             granted = await self._users.role_of(peer)
         name = peer.common_name if granted else ""
         machine = name.removeprefix(MACHINE_PREFIX) if name.startswith(MACHINE_PREFIX) else ""
-        granted = granted or self._access().token_role(request.header("authorization"))
-        if granted >= role or (machines and machine):
+        if not granted:
+            granted = self._access().token_role(request.header("authorization"))
+        admitted_as_machine = machines and bool(machine)  # The route is open to all machines.
+        if granted >= role or admitted_as_machine:
             return Caller(granted, name, machine, _host(peer))
         if not granted:
             raise RequestError(401, _why_unknown(peer))
@@ -97,12 +99,14 @@ class ClusterGate:
         return HttpResponse(response.status, response.headers, body)
 
     async def _wait_for_denial(self, request: HttpRequest, route: Route) -> None:
+        """Return once the caller may no longer use the route, to end a streamed response."""
         with suppress(RequestError, StoreError):
             while True:
                 change = self._users.next_change
                 caller = await self.admit(request, route.role, route.machines)
+                until_expiry = _time_left(request.peer) if caller.name else None
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_time_left(request.peer) if caller.name else None):
+                    async with asyncio.timeout(until_expiry):
                         await change.wait()
 
 
@@ -157,7 +161,10 @@ async def _until(
     try:
         while True:
             await asyncio.wait((chunk, ended), return_when=asyncio.FIRST_COMPLETED)
-            if ended.done() or (data := chunk.result()) is None:
+            if ended.done():
+                return
+            data = chunk.result()
+            if data is None:
                 return
             yield data
             chunk = asyncio.ensure_future(anext(chunks, None))

@@ -59,11 +59,11 @@ class GoalBackend:
 
     async def obstacle(self) -> str:
         """Return why no goal makes progress now, or an empty string."""
-        found = await self._registry.get(LEADER, MOVER)
-        if LEADER not in found:
+        items = await self._registry.get(LEADER, MOVER)
+        if LEADER not in items:
             return NO_LEADER
         # A leader that carries out goals copies its LEADER key to MOVER. An older leader does not.
-        is_mover = MOVER in found and found[MOVER].value == found[LEADER].value
+        is_mover = MOVER in items and items[MOVER].value == items[LEADER].value
         return "" if is_mover else OLDER_LEADER
 
     async def interruptions(self, intent: Intent) -> dict[str, str]:
@@ -117,8 +117,8 @@ class GoalBackend:
         await self._registry.store.commit([goal_keys.store(goal)])
 
         async def planned() -> Sequence[PlannedMove] | None:
-            found = await self.goal(goal.id)
-            return found.moves if isinstance(found, Rebalance) else None
+            stored = await self.goal(goal.id)
+            return stored.moves if isinstance(stored, Rebalance) else None
 
         return await self._answer(planned)
 
@@ -139,12 +139,13 @@ class GoalBackend:
 
     async def updates(self) -> list[Update]:
         """Return the stored updates, the earliest first."""
-        found = []
-        for item in (await self._registry.store.read(GOALS))[0]:
+        goals = []
+        items, _ = await self._registry.store.read(GOALS)
+        for item in items:
             with suppress(*DECODE_ERRORS):
                 goal_id = item.key.removeprefix(GOALS)
-                found.append(goal_keys.decode(goal_id, item.value or b"", item.revision))
-        return [goal for goal in found if isinstance(goal, Update)]
+                goals.append(goal_keys.decode(goal_id, item.value or b"", item.revision))
+        return [goal for goal in goals if isinstance(goal, Update)]
 
     async def explain(self, name: str) -> list[str]:
         """Return what the latest update of a unit is doing, or how it has failed."""
@@ -170,13 +171,13 @@ class GoalBackend:
         loop = asyncio.get_running_loop()
         pause = _POLL_S
         end = loop.time() + ANSWER_S
-        while (found := await read()) is None:
+        while (answer := await read()) is None:
             if loop.time() >= end:
                 cause = await self.obstacle() or "the scheduler has not responded"
                 raise Unavailable(cause, "the request is stored; see `fleetctl health`")
             await asyncio.sleep(pause)
             pause = min(2 * pause, 0.5)
-        return found
+        return answer
 
 
 def _explain(goal: Update) -> list[str]:

@@ -28,7 +28,7 @@ class Api(Router):
         cluster: Backend,
         access: Callable[[], Access] = Access,
         metrics: Metrics | None = None,
-        join_error: Callable[[], str] = str,
+        join_error: Callable[[], str] = lambda: "",
         more_routes: Iterable[Route] = (),
         gate: Gate | None = None,
     ) -> None:

@@ -23,9 +23,9 @@ def serving(handler: HttpHandler, url: str = "", tls: TlsConfig | None = None) -
         ready: Future[tuple[asyncio.AbstractEventLoop, asyncio.Event, str]] = Future()
         thread = Thread(target=_run, args=(handler, listen_url, tls, ready), daemon=True)
         thread.start()
-        loop, stop, found = ready.result()
+        loop, stop, actual_url = ready.result()
         try:
-            yield found
+            yield actual_url
         finally:
             loop.call_soon_threadsafe(stop.set)
             thread.join()
@@ -40,15 +40,18 @@ def _run(
     async def run() -> None:
         stop = asyncio.Event()
         try:
-            found = listen(url)
-            server = await serve(handler, [found], tls)
+            listener = listen(url)
+            server = await serve(handler, [listener], tls)
         except Exception as error:  # noqa: BLE001 - re-raised in the calling thread
             ready.set_exception(error)
             return
-        name = found.sockets[0].getsockname()
-        actual_url = (
-            url if isinstance(name, str) else f"{url.partition(':')[0]}://{name[0]}:{name[1]}"
-        )
+        address = listener.sockets[0].getsockname()
+        if isinstance(address, str):  # The path of a Unix socket.
+            actual_url = url
+        else:
+            scheme = url.partition(":")[0]
+            host, port = address[:2]
+            actual_url = f"{scheme}://{host}:{port}"
         ready.set_result((asyncio.get_running_loop(), stop, actual_url))
         await stop.wait()
         await server.stop(0)

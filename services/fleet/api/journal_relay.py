@@ -2,7 +2,7 @@
 
 Machines need no open port for this. The request is written to a key that the target machine
 watches, and the response to a key that the requester watches. Both keys are attached to short
-leases. In the same way, a member has others try its ports.
+leases. A member also uses the relay to ask other machines whether they can connect to its ports.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ async def _ask(store: Store, machine: str, fields: dict[str, Any]) -> str:
     try:
         _, revision = await store.read(response_key)
         value = changes.dump(fields)
-        await store.commit([Change((), ((request_key, value),), (), lease)])
+        await store.commit([Change(puts=((request_key, value),), lease=lease)])
         async with asyncio.timeout(TIMEOUT_S):
             async for items in store.watch(response_key, revision + 1):
                 for item in items:
@@ -88,9 +88,9 @@ def _decode_query(fields: dict[str, Any]) -> UnitQuery:
 
 
 def _decode_result(text: str) -> QueryResult:
-    start = text.rstrip("\n").rfind("\n") + 1
-    trailer = _TRAILER.fullmatch(text[start:].rstrip("\n"))
-    return QueryResult(text[:start], trailer[1]) if trailer else QueryResult(text)
+    last_line_at = text.rstrip("\n").rfind("\n") + 1
+    trailer = _TRAILER.fullmatch(text[last_line_at:].rstrip("\n"))
+    return QueryResult(text[:last_line_at], trailer[1]) if trailer else QueryResult(text)
 
 
 async def serve_queries(store: Store, machine: str, read: QueryRunner) -> None:
@@ -128,7 +128,10 @@ async def _reply(store: Store, key: str, query: bytes, read: QueryRunner) -> Non
     try:
         async with asyncio.timeout(TIMEOUT_S):  # The requester gives up after the same time.
             fields = changes.load(query)
-            text = await (_connect(fields) if "connect" in fields else read(_decode_query(fields)))
+            if "connect" in fields:
+                text = await _connect(fields)
+            else:
+                text = await read(_decode_query(fields))
     except TimeoutError:
         log.warning("timed out handling %s", key)
         return
@@ -144,7 +147,8 @@ async def _connect(fields: dict[str, Any]) -> bytes:
     """Try the cluster's own ports of a machine, and return those that are open."""
     ports = [port for port in (CLIENT_PORT, PEER_PORT, API_PORT) if port in fields["ports"]]
     reached = await until_first_error(*(can_connect(str(fields["connect"]), p) for p in ports))
-    return " ".join(["open:", *map(str, compress(ports, reached))]).encode()
+    reachable = [str(port) for port in compress(ports, reached)]
+    return " ".join(["open:", *reachable]).encode()
 
 
 async def run_query(query: UnitQuery) -> bytes:

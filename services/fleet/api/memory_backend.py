@@ -86,8 +86,8 @@ class MemoryBackend:
     async def set_desired(
         self, name: str, desired: JobState, known: ScheduledUnit | None = None
     ) -> None:
-        if found := self._units.get(name):
-            self._reconcile(replace(found, unit=replace(found.unit, desired=desired)))
+        if scheduled := self._units.get(name):
+            self._reconcile(replace(scheduled, unit=replace(scheduled.unit, desired=desired)))
             self._reconcile_pending()
 
     async def restart(self, name: str) -> None:
@@ -142,14 +142,13 @@ class MemoryBackend:
     async def drain(
         self, machine: str, *, force: bool = False, keep_single_writers: bool = False
     ) -> DrainReport:
-        await self.cordon(machine, True)
+        await self.cordon(machine, cordoned=True)
         staying = {}
         for name, scheduled in list(self._units.items()):
             if scheduled.machine != machine:
                 continue
-            if scheduled.unit.requirements.data is Data.LOCAL and (
-                keep_single_writers or not force
-            ):
+            may_leave_data = force and not keep_single_writers
+            if scheduled.unit.requirements.data is Data.LOCAL and not may_leave_data:
                 staying[name] = f"{name} {STAYS_WITH_DATA}"
             elif force or self._choose(scheduled.unit):
                 self._reconcile(replace(scheduled, machine=""))
@@ -230,7 +229,8 @@ class MemoryBackend:
             return QueryResult(f"{name} is simulated and has no journal.\n")
         state = self._states[name, machine]
         text = f"{name}\n     Loaded: {state.load}\n     Active: {state.active} ({state.sub})\n"
-        return QueryResult(text, "0" if state.active == "active" else "3")
+        systemctl_status = "0" if state.active == "active" else "3"
+        return QueryResult(text, systemctl_status)
 
     # --- events
 
@@ -259,10 +259,8 @@ class MemoryBackend:
 
     def _reconcile_pending(self) -> None:
         for scheduled in list(self._units.values()):
-            is_global = scheduled.unit.requirements.is_global
-            if scheduled.unit.desired is not JobState.INACTIVE and (
-                is_global or not scheduled.machine
-            ):
+            may_need_machine = scheduled.unit.requirements.is_global or not scheduled.machine
+            if scheduled.unit.desired is not JobState.INACTIVE and may_need_machine:
                 self._reconcile(scheduled)
 
     def _reconcile(self, scheduled: ScheduledUnit, restart: bool = False) -> None:
@@ -278,8 +276,8 @@ class MemoryBackend:
         elif unit.requirements.is_global:
             machine_ids = tuple(
                 machine_id
-                for machine_id, row in self._machines.items()
-                if self._runs_global(row, unit)
+                for machine_id, candidate in self._machines.items()
+                if self._runs_global(candidate, unit)
             )
             scheduled = ScheduledUnit(unit, desired)
         else:
@@ -329,12 +327,12 @@ class MemoryBackend:
 
     def _choose(self, unit: Unit) -> str:
         """Return the ID of the eligible machine with the fewest units, or "" if there is none."""
-        fit = [
+        eligible = [
             machine_id
-            for machine_id, row in self._machines.items()
-            if not self._infeasible_reason(row, unit)
+            for machine_id, candidate in self._machines.items()
+            if not self._infeasible_reason(candidate, unit)
         ]
-        return min(fit, key=lambda machine: (self._load(machine), machine), default="")
+        return min(eligible, key=lambda machine: (self._load(machine), machine), default="")
 
     def _runs_global(self, machine: FleetMachine, unit: Unit) -> bool:
         """Return whether a global unit runs on a machine.
@@ -342,9 +340,9 @@ class MemoryBackend:
         A cordoned machine gets no new global unit, but keeps those that it has.
         """
         present = (unit.name, machine.id) in self._states
-        return not self._infeasible_reason(
-            replace(machine, cordoned=machine.cordoned and not present), unit
-        )
+        if present:
+            machine = replace(machine, cordoned=False)
+        return not self._infeasible_reason(machine, unit)
 
     def _infeasible_reason(self, machine: FleetMachine, unit: Unit) -> str:
         """Return the reason why a machine cannot run a unit, or an empty string if it can."""

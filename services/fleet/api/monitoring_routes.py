@@ -63,7 +63,10 @@ async def _stream(events: AsyncIterator[Event]) -> AsyncIterator[bytes]:
     while True:
         next_event = asyncio.ensure_future(anext(events, None))
         try:
-            while not (await asyncio.wait((next_event,), timeout=_KEEPALIVE_S))[0]:
+            while True:
+                done, _ = await asyncio.wait((next_event,), timeout=_KEEPALIVE_S)
+                if done:
+                    break
                 yield b": keep-alive\n\n"
         finally:
             await cancel(next_event)

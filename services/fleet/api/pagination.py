@@ -46,10 +46,10 @@ def _page(tokens: Sequence[str], size: int) -> int:
     if len(tokens) > 1:
         raise BodyError("too many values for nextPageToken")
     try:
-        limit, page = _TOKEN.unpack(urlsafe_b64decode(tokens[0].encode()))
+        token_page_size, page = _TOKEN.unpack(urlsafe_b64decode(tokens[0].encode()))
     except (struct.error, binascii.Error, ValueError) as error:
         raise BodyError("invalid nextPageToken") from error
-    if limit != size or page == 0:
+    if token_page_size != size or page == 0:
         raise BodyError("nextPageToken does not match this request")
     return int(page)
 
@@ -59,5 +59,7 @@ def page(
 ) -> HttpResponse:
     """Respond with the requested page of `rows`, in the field `name`."""
     selected, token = paginate(rows, request.query)
-    found: Json = {name: [encode(row) for row in selected]} if selected else {}
-    return reply({**found, "nextPageToken": token} if token else found)
+    body: Json = {name: [encode(row) for row in selected]} if selected else {}
+    if token:
+        body["nextPageToken"] = token
+    return reply(body)

@@ -98,8 +98,9 @@ class RegistryBackend:
     async def units(self) -> Sequence[ScheduledUnit]:
         kinds = ("units/", "holder/", "placed/", "states/")
         with _translate_errors():
-            (units, _), *others = await until_first_error(*map(self._registry.store.read, kinds))
-        keys = {item.key: item for items, _ in others for item in items}
+            results = await until_first_error(*map(self._registry.store.read, kinds))
+        units, *related = [items for items, _revision in results]
+        keys = {item.key: item for items in related for item in items}
         return [as_scheduled(unit, item.revision, keys) for unit, item in decode_units(units)]
 
     async def unit(self, name: str) -> ScheduledUnit | None:
@@ -176,7 +177,9 @@ class RegistryBackend:
         """Return a time stamp that is later than a unit's starts and its earlier requests."""
         unit = await self._registry.unit(name)
         states = await self._registry.states(name)
-        return max([unit.restarted if unit else 0.0, *(s.since for s in states)]) + _EPSILON_S
+        last_request = unit.restarted if unit else 0.0
+        starts = [state.since for state in states]
+        return max([last_request, *starts]) + _EPSILON_S
 
     async def destroy(self, name: str) -> None:
         with _translate_errors():
@@ -204,18 +207,18 @@ class RegistryBackend:
         If the unit is assigned to a live machine, the reason is in that assignment. Only otherwise
         is a snapshot of the whole cluster read.
         """
-        known = await self.unit(name)
+        scheduled = await self.unit(name)
         with _translate_errors():
-            machine = known.machine if known else ""
+            machine = scheduled.machine if scheduled else ""
             key = f"placed/{machine}/{name}"
             registration = f"machines/{machine}"
-            found = await self._registry.get(key, registration, "engine")
+            items = await self._registry.get(key, registration, "engine")
             notes = await self._goals.explain(name)
-            if "engine" not in found:
+            if "engine" not in items:
                 notes.append(NO_LEADER)
-            fields = changes.load(found[key].value or b"") if key in found else {}
+            fields = changes.load(items[key].value or b"") if key in items else {}
             is_assigned = fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE
-            if registration in found and is_assigned:
+            if registration in items and is_assigned:
                 return (f"{name} is on {machine[:8]}: {fields['reason']}", *notes)
             return (*explain(await self._recent_snapshot(name), name), *notes)
 
@@ -350,7 +353,7 @@ class RegistryBackend:
                     # If the machine dies before it has obeyed, this lease removes the announcement.
                     lease = await store.grant(_DISCARD_TTL_S)
                     guard = Guard(item.key, exists=True)
-                    await store.commit([Change((guard,), ((item.key, value),), (), lease)])
+                    await store.commit([Change((guard,), puts=((item.key, value),), lease=lease)])
                 else:
                     await self._adopt(decode_unit(name, item.value), machine)
 

@@ -55,7 +55,7 @@ class Router:
         gate: Gate,
         fallback: Fallback,
         metrics: Metrics,
-        join_error: Callable[[], str] = str,
+        join_error: Callable[[], str] = lambda: "",
     ) -> None:
         """Create the handler. `join_error` returns a reason to respond with 503, or "" to serve."""
         self._gate = gate
@@ -66,6 +66,7 @@ class Router:
         for route in routes:
             self._routes.setdefault(tuple(route.path.split("/")), {})[route.method] = route
         self._patterns: dict[tuple[str, int], list[tuple[str, ...]]] = {}
+        """The paths by their first segment and their length. Those with fewer `*` come first."""
         for pattern in sorted(self._routes, key=lambda parts: parts.count("*")):
             self._patterns.setdefault((pattern[0], len(pattern)), []).append(pattern)
 
@@ -102,7 +103,8 @@ class Router:
             raise RequestError(400 if is_discovery else 405, message)
         caller = await self._gate.admit(request, route.role, route.machines)
         body = await read_body(request, _MAX_BODY_BYTES if caller.role else _MAX_STRANGER_BYTES)
-        if route.role and not route.diagnostic and (join_error := self._join_error()):
+        needs_cluster = bool(route.role) and not route.diagnostic
+        if needs_cluster and (join_error := self._join_error()):
             raise Unavailable(join_error)
         query = parse_qs(request.query)
         content_type = request.header("content-type")
@@ -113,10 +115,16 @@ class Router:
         """Return the routes of a path by method, and the segments that their `*` match."""
         for pattern in self._patterns.get((segments[0], len(segments)), ()):
             pairs = list(zip(pattern, segments, strict=True))
-            if all(found if wanted == "*" else found == wanted for wanted, found in pairs):
-                names = tuple(found for wanted, found in pairs if wanted == "*")
+            if all(_segment_matches(wanted, actual) for wanted, actual in pairs):
+                names = tuple(actual for wanted, actual in pairs if wanted == "*")
                 return self._routes[pattern], names
         return {}, ()
+
+
+def _segment_matches(wanted: str, actual: str) -> bool:
+    if wanted == "*":
+        return actual != ""
+    return actual == wanted
 
 
 def _segments(target: str) -> list[str]:
@@ -164,5 +172,6 @@ async def _drain(request: HttpRequest) -> None:
     size = 0
     with suppress(HttpError):
         async for chunk in request.body:
-            if (size := size + len(chunk)) > _MAX_DRAIN_BYTES:
+            size += len(chunk)
+            if size > _MAX_DRAIN_BYTES:
                 return

@@ -139,7 +139,9 @@ def read_json(body: bytes) -> object:
 
 def read_switch(body: bytes, name: str) -> bool:
     """Decode an optional boolean field of a request body, which may be empty. Raises BodyError."""
-    value = _object(read_json(body or b"{}") or {}, "the body").get(name.lower(), False)
+    decoded = read_json(body or b"{}")
+    fields = _object(decoded or {}, "the body")
+    value = fields.get(name.lower(), False)
     if not isinstance(value, bool):
         raise BodyError(f"unable to decode body: {name} is not true or false")
     return value
@@ -147,17 +149,19 @@ def read_switch(body: bytes, name: str) -> bool:
 
 def read_metadata(body: bytes) -> dict[str, str]:
     """Decode the `metadata` of a request body. Raises BodyError."""
-    found = _object(read_json(body), "the body").get("metadata")
-    if not (isinstance(found, dict) and all(isinstance(value, str) for value in found.values())):
+    metadata = _object(read_json(body), "the body").get("metadata")
+    if not (
+        isinstance(metadata, dict) and all(isinstance(value, str) for value in metadata.values())
+    ):
         raise BodyError("unable to decode body: metadata is not an object of strings")
-    return found
+    return metadata
 
 
 def read_recovery(body: bytes) -> tuple[list[str], bool]:
     """Decode the unit names of a recovery, and whether to discard them. Raises BodyError."""
-    found = _object(read_json(body), "the body")
-    names = found.get("units")
-    action = _text(found, "action")
+    fields = _object(read_json(body), "the body")
+    names = fields.get("units")
+    action = _text(fields, "action")
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise BodyError("unable to decode body: units is not a list of names")
     if action not in ("keep", "discard"):
@@ -172,9 +176,9 @@ def read_unit(body: bytes) -> tuple[str, tuple[Option, ...], JobState | None]:
 
 def read_update(body: bytes) -> tuple[list[tuple[str, tuple[Option, ...], JobState]], float]:
     """Decode the units of an update, and its timeout in seconds. Raises BodyError."""
-    found = _object(read_json(body), "the body")
-    rows = found.get("units")
-    timeout = found.get("timeout", 0)
+    fields = _object(read_json(body), "the body")
+    rows = fields.get("units")
+    timeout = fields.get("timeout", 0)
     if not (isinstance(rows, list) and rows):
         raise BodyError("unable to decode body: units is not a list of units")
     if not (isinstance(timeout, int | float) and 0 <= timeout <= _MAX_TIMEOUT_S):
@@ -196,10 +200,10 @@ def read_parallel(body: bytes) -> int:
 
 
 def _unit(value: object) -> tuple[str, tuple[Option, ...], JobState | None]:
-    found = _object(value, "a unit")
-    name = _text(found, "name")
-    desired = _text(found, "desiredstate")
-    rows = found.get("options") or []
+    fields = _object(value, "a unit")
+    name = _text(fields, "name")
+    desired = _text(fields, "desiredstate")
+    rows = fields.get("options") or []
     if not isinstance(rows, list):
         raise BodyError("unable to decode body: options is not a list")
     options = tuple(_option(_object(row, "an option")) for row in rows)

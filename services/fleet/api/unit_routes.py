@@ -130,7 +130,8 @@ class UnitRoutes:
             variables.check(values)
         except ValueError as error:
             raise RequestError(400, str(error)) from None
-        # The present version would be stopped, for one that may have to stay there and cannot run.
+        # A machine that reports no `version` cannot pass variables to a unit. It would stop the
+        # present unit, and fail to run the new one, which may have to stay on that machine.
         if (scheduled := await self._cluster.unit(name)) and scheduled.machine:
             for machine in await self._cluster.machines():
                 if machine.id == scheduled.machine and not machine.version:
@@ -147,7 +148,7 @@ class UnitRoutes:
         rows, timeout = schema.read_update(request.body)
         units = [unit(name, dump(options), desired) for name, options, desired in rows]
         parallel = schema.read_parallel(request.body)
-        stored = {found.unit.name: found.unit for found in await self._cluster.units()}
+        stored = {scheduled.unit.name: scheduled.unit for scheduled in await self._cluster.units()}
         for new in units:
             if new.name not in stored:
                 raise RequestError(409, f"unit {new.name} does not exist", "submit it instead")
@@ -171,10 +172,10 @@ class UnitRoutes:
 
     async def _get_update(self, request: Request) -> HttpResponse:
         """Show the progress of a rolling update."""
-        found = await self._cluster.find_update(request.name)
-        if found is None:
+        update = await self._cluster.find_update(request.name)
+        if update is None:
             raise RequestError(404, "update does not exist")
-        return reply(schema.update_json(found, await self._cluster.obstacle()))
+        return reply(schema.update_json(update, await self._cluster.obstacle()))
 
     async def _launch_wants(self, first: Unit) -> None:
         """When `first` is launched, also launch the submitted units in its transitive `Wants=`.
@@ -184,7 +185,7 @@ class UnitRoutes:
         """
         if first.desired is not JobState.LAUNCHED:
             return
-        found: list[ScheduledUnit] = []
+        wanted: list[ScheduledUnit] = []
         seen = {first.name}
         units = [first]
         for current in units:  # Breadth-first search: the list grows during iteration.
@@ -192,9 +193,9 @@ class UnitRoutes:
                 scheduled = None if name in seen else await self._cluster.unit(name)
                 seen.add(name)
                 if scheduled is not None and not check_name(name).is_template:
-                    found.append(scheduled)
+                    wanted.append(scheduled)
                     units.append(scheduled.unit)
-        for scheduled in reversed(found):
+        for scheduled in reversed(wanted):
             if scheduled.unit.desired is not JobState.LAUNCHED:
                 await self._cluster.set_desired(scheduled.unit.name, JobState.LAUNCHED, scheduled)
 
@@ -242,10 +243,10 @@ class UnitRoutes:
             if not reported:
                 raise RequestError(404, "unit does not exist")
             return reply({"reasons": [f"{name} is not in the registry", *reported]})
-        found: Json = {"reasons": [*await cluster.explain(name), *reported]}
+        body: Json = {"reasons": [*await cluster.explain(name), *reported]}
         if scheduled.unit.requirements.is_global:
-            found["machineIDs"] = sorted(await cluster.global_targets(name))
-        return reply(found)
+            body["machineIDs"] = sorted(await cluster.global_targets(name))
+        return reply(body)
 
     async def _show_move(self, request: Request) -> HttpResponse:
         """Tell whether the scheduler is moving a unit."""
@@ -255,9 +256,9 @@ class UnitRoutes:
 
     async def _show_journal(self, request: Request) -> HttpResponse:
         """Return lines of a unit's journal, from its machine."""
-        lines, output, after = (
-            request.query.get(key, [""])[0] for key in ("lines", "output", "after")
-        )
+        lines = request.parameter("lines")
+        output = request.parameter("output")
+        after = request.parameter("after")
         if lines and not lines.isdecimal():
             raise BodyError("lines must be a number")
         if output and output not in OUTPUTS:
@@ -277,7 +278,7 @@ class UnitRoutes:
         `fleet-note` has the journal's cursor, or the exit status of `systemctl status`.
         """
         name = query.unit
-        machine = request.query.get("machineID", [""])[0]
+        machine = request.parameter("machineID")
         scheduled = await self._require_unit(name)
         target = machine or scheduled.machine
         # If the caller is a worker machine, it may ask only about itself.
@@ -313,7 +314,8 @@ class UnitRoutes:
 
     async def _list_states(self, request: Request) -> HttpResponse:
         """List the units' states in systemd, optionally by `machineID` or `unitName`."""
-        machine, unit_name = (request.query.get(key, [""])[0] for key in ("machineID", "unitName"))
+        machine = request.parameter("machineID")
+        unit_name = request.parameter("unitName")
         states = [
             state
             for state in await self._cluster.states(unit_name)
@@ -324,7 +326,7 @@ class UnitRoutes:
 
     async def _get_state(self, request: Request) -> HttpResponse:
         """Return one state of a unit. Of several, return that of the lowest machine ID."""
-        found = await self._cluster.states(request.name)
-        if not found:
+        states = await self._cluster.states(request.name)
+        if not states:
             raise RequestError(404, "unit state does not exist")
-        return reply(schema.state_json(min(found, key=lambda state: state.machine)))
+        return reply(schema.state_json(min(states, key=lambda state: state.machine)))

@@ -125,19 +125,17 @@ class Client:
         With `in_order`, there is only one connection. If the caller stops iterating, the remaining
         requests are not sent.
         """
-        count = (
-            1
-            if in_order
-            else max(1, min(self._max_connections, len(calls) // _REQUESTS_PER_CONNECTION))
-        )
-        self._connections += [Connection(self._dial) for _ in range(count - len(self._connections))]
+        worthwhile = min(self._max_connections, len(calls) // _REQUESTS_PER_CONNECTION)
+        connection_count = 1 if in_order else max(1, worthwhile)
+        while len(self._connections) < connection_count:
+            self._connections.append(Connection(self._dial))
         in_flight: deque[tuple[Connection, str, float]] = deque()
         try:
             for index, (name, body) in enumerate(calls):
                 path = f"units/{quote(name)}"
-                if len(in_flight) == count:
+                if len(in_flight) == connection_count:
                     yield self._outcome(method, *in_flight.popleft())
-                connection = self._connections[index % count]
+                connection = self._connections[index % connection_count]
                 in_flight.append((connection, path, time.monotonic()))
                 connection.send(self.request(method, path, body))
             while in_flight:
@@ -265,13 +263,13 @@ class Client:
             return None
 
     def _pages(self, path: str, field: str, query: str = "") -> Iterator[Json]:
-        token = ""
+        token_query = ""
         while True:
-            page = self.call("GET", f"{path}?alt=json&{query}pageSize={_PAGE_SIZE}{token}")
+            page = self.call("GET", f"{path}?alt=json&{query}pageSize={_PAGE_SIZE}{token_query}")
             yield from page.get(field) or ()
             if not page.get("nextPageToken"):
                 return
-            token = f"&nextPageToken={quote(page['nextPageToken'])}"
+            token_query = f"&nextPageToken={quote(page['nextPageToken'])}"
 
     def request(self, method: str, path: str, body: wire.Body = None) -> bytes:
         """Encode an HTTP request, and notify the cache if it is a write."""

@@ -104,14 +104,14 @@ class Cluster:
             is_same = old is not None and units.unit_contents(old) == contents
             changes = [] if is_same and is_settled else [Submission(name, contents, old)]
             outcomes = submit(client, changes, "start", wait, alone=True)
-            found = units.find(client, [name])
-            if [units.unit_contents(unit) for unit in found] != [contents]:
+            stored = units.find(client, [name])
+            if [units.unit_contents(unit) for unit in stored] != [contents]:
                 raise FleetError(f"Unit {name} was destroyed or changed by another command")
-            lifecycle.activate(client, found, outcomes, "start", wait)
+            lifecycle.activate(client, stored, outcomes, "start", wait)
             # An update succeeds for a unit that had no machine before and still has none. This
             # method promises a running unit, so that is an error here.
             was_replaced = changes and old
-            if was_replaced and any(waiting.runs_nowhere(client, unit) for unit in found):
+            if was_replaced and any(waiting.runs_nowhere(client, unit) for unit in stored):
                 message = f"Unit {name} has the new unit file, but goes on waiting for a machine"
                 raise FleetError(message, command=f"fleetctl explain {name}")
 
@@ -129,7 +129,8 @@ class Cluster:
         with suppress(FleetError), _connected() as client:
             if machine := (client.unit(name) or {}).get("machineID"):
                 path = f"units/{quote(name)}/journal"
-                return client.query_machine(path, machine, lines=30, output="cat")[0].splitlines()
+                text, _ = client.query_machine(path, machine, lines=30, output="cat")
+                return text.splitlines()
         return []
 
 
