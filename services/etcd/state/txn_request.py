@@ -3,7 +3,7 @@
 A transaction is checked, authorized and executed, and each access to a protobuf message's field
 costs more than the work that it serves. So the request is decoded in one pass. The decoder takes
 only the encoding that protobuf libraries produce, on which all of them agree. Anything else is
-first rewritten or rejected by `requests`.
+first rewritten or rejected by `requests`. The field numbers are those of `api/rpc.proto`.
 """
 
 from __future__ import annotations
@@ -24,6 +24,10 @@ LEASE: Final = 4
 
 _FIRST_OPERAND: Final = 4
 """The field number of VERSION's operand. Those of the other targets follow in the same order."""
+
+# Protobuf wire types.
+_VARINT: Final = 0
+_LENGTH_DELIMITED: Final = 2
 
 _USUAL_DEPTH: Final = 8
 """Deeper nesting is left to the protobuf runtime, which has the limit."""
@@ -106,13 +110,13 @@ class _Fields:
         if self._at == self._end:
             return 0
         tag = self._varint()
-        if tag < 8:
+        if tag < 8:  # the field number is not positive
             raise _UnusualEncoding
         self._wire_type = tag & 7
         return tag >> 3
 
     def int64(self) -> int:
-        if self._wire_type != 0:
+        if self._wire_type != _VARINT:
             raise _UnusualEncoding
         return self._varint()
 
@@ -137,7 +141,7 @@ class _Fields:
         """Move past a length-delimited value, and return the offset at which it starts."""
         size = self._varint()
         start = self._at
-        if self._wire_type != 2 or size < 0 or start + size > self._end:
+        if self._wire_type != _LENGTH_DELIMITED or size < 0 or start + size > self._end:
             raise _UnusualEncoding
         self._at = start + size
         return start
@@ -148,13 +152,15 @@ class _Fields:
         if at < self._end and self._data[at] < 128:
             self._at = at + 1
             return self._data[at]
-        number = shift = 0
+        number = 0
+        shift = 0
         while self._at < self._end:
             byte = self._data[self._at]
             self._at += 1
-            if shift == 63 and byte == 1:
+            if shift == 63 and byte == 1:  # the tenth byte holds only the sign bit
                 return number - (1 << 63)
-            if shift == 63 or (shift and not byte):
+            is_padding = shift > 0 and byte == 0
+            if shift == 63 or is_padding:
                 break
             number |= (byte & 127) << shift
             if byte < 128:
@@ -179,7 +185,7 @@ def _txn(fields: _Fields, max_depth: int) -> Txn:
 
 def _comparison(fields: _Fields) -> Comparison:
     comparison = Comparison()
-    operand_for = -1
+    operand_for = -1  # the target whose operand was read, or -1
     while field := fields.next():
         if field == 1:
             comparison.result = fields.enum()
@@ -190,7 +196,7 @@ def _comparison(fields: _Fields) -> Comparison:
         elif field == 64:
             comparison.end = fields.content()
         elif field > _FIRST_OPERAND + LEASE or operand_for >= 0:
-            raise _UnusualEncoding
+            raise _UnusualEncoding  # an unknown field, or a second operand
         else:
             operand_for = field - _FIRST_OPERAND
             if operand_for == VALUE:
@@ -207,7 +213,7 @@ def _operation(fields: _Fields, max_depth: int) -> Operation:
     if not field:
         return None
     request = fields.message()
-    if fields.next():
+    if fields.next():  # a RequestOp has only one request
         raise _UnusualEncoding
     if field == 1:
         return _range(request)
@@ -258,13 +264,13 @@ def _delete(fields: _Fields) -> Delete:
 
 def _range(fields: _Fields) -> Range:
     key = end = b""
-    options: dict[int, int] = {}
+    options: dict[int, int] = {}  # the numeric fields, by field number
     while field := fields.next():
         if field == 1:
             key = fields.content()
         elif field == 2:
             end = fields.content()
-        elif field in (5, 6):
+        elif field in (5, 6):  # sort_order and sort_target
             options[field] = fields.enum()
         elif field <= 13:
             options[field] = fields.int64()

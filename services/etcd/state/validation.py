@@ -31,8 +31,9 @@ def check_txn(request: Txn, max_ops: int) -> None:
     """Check the operation count, each operation, and that no key is written twice."""
     _check_ops(request, max_ops)
     for ops in (request.success, request.failure):
-        if len(ops) > 1 or (ops and isinstance(ops[0], Txn)):
-            _Writes(ops)
+        is_one_nested_txn = len(ops) == 1 and isinstance(ops[0], Txn)
+        if len(ops) > 1 or is_one_nested_txn:
+            _Writes(ops)  # raises if the writes conflict
 
 
 def _check_ops(request: Txn, max_ops: int) -> None:

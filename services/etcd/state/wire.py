@@ -18,6 +18,13 @@ from services.etcd.state.requests import parser
 
 _HEADER_TAG: Final = b"\xa2\x06"
 """Field 100 of InternalRaftRequest."""
+_REVISION_TAG: Final = b"\x18"
+"""Field 3 of ResponseHeader."""
+_KEY_TAG: Final = 0x0A
+"""Field 1 of PutRequest and of RangeRequest."""
+_VALUE_TAG: Final = 0x12
+_LEASE_TAG: Final = 0x18
+"""Fields 2 and 3 of PutRequest."""
 
 
 def signed(value: int) -> int:
@@ -52,27 +59,27 @@ class Varints:
         high = value >> 14
         if not high:
             return varint(value)
-        known, rest = self._last
-        if high != known:
-            rest = varint(high)
-            self._last = (high, rest)
+        cached_high, high_bytes = self._last
+        if high != cached_high:
+            high_bytes = varint(high)
+            self._last = (high, high_bytes)
         low = value & 0x3FFF
-        return b"%b%b%b" % (CONTINUED[low & 127], CONTINUED[low >> 7], rest)
+        return b"%b%b%b" % (CONTINUED[low & 127], CONTINUED[low >> 7], high_bytes)
 
     def decode(self, data: bytes) -> int:
         """Decode `data`, which must be exactly one varint."""
         if len(data) < 3:
             return read_varint(data, 0)[0]
-        high, rest = self._last
-        if data[2:] != rest:
-            rest = data[2:]
-            high = read_varint(rest, 0)[0]
-            self._last = (high, rest)
+        high, high_bytes = self._last
+        if data[2:] != high_bytes:
+            high_bytes = data[2:]
+            high = read_varint(high_bytes, 0)[0]
+            self._last = (high, high_bytes)
         return high << 14 | ((data[1] & 127) << 7 | data[0] & 127)
 
     def is_cached(self, rest: bytes) -> bool:
         """Return whether `rest` equals the cached encoding of the high bits."""
-        return rest == self._last[1] != b""
+        return rest == self._last[1] and rest != b""
 
 
 # ---- entries
@@ -120,19 +127,26 @@ def read_entry(data: bytes) -> Entry:
 
     Raises DecodeError or ValueError if it is not an InternalRaftRequest or contains no request.
     """
+    # The fast path reads the encoding that `entry` writes:
+    #
+    #     bytes 0-1  the header's tag
+    #     byte 2     the header's length
+    #     byte 3     the tag of the request ID, which is 8
+    #     from 4     the request ID, whose high bits start at byte 6; then the user, if there is one
+    #     after it   the request: its tag, length and payload
     try:
         if data.startswith(_HEADER_TAG) and data[3] == 8 and data[2] < 128:
-            stop = 3 + data[2]
-            if stop > 6 and _id_decoder.is_cached(data[6:stop]):
-                request_id = _id_decoder.decode(data[4:stop])
+            header_end = 3 + data[2]
+            if header_end > 6 and _id_decoder.is_cached(data[6:header_end]):
+                request_id = _id_decoder.decode(data[4:header_end])
                 info = ANONYMOUS
             else:
                 _, pos = read_varint(data, 4)
                 request_id = _id_decoder.decode(data[4:pos])
-                if pos > stop:
+                if pos > header_end:
                     return _read_entry_fallback(data)
-                info = ANONYMOUS if pos == stop else _read_info(data[pos:stop])
-            tag, pos = read_varint(data, stop)
+                info = ANONYMOUS if pos == header_end else _read_info(data[pos:header_end])
+            tag, pos = read_varint(data, header_end)
             size = data[pos]
             if size < 128:
                 pos += 1
@@ -202,13 +216,13 @@ def read_put(raw: bytes) -> Put:
     """Parse a PutRequest. Raises DecodeError if it is malformed."""
     key = value = b""
     lease = 0
-    flags = [0, 0, 0]
+    flags = [0, 0, 0]  # fields 4 to 6: prev_kv, ignore_value and ignore_lease
     pos = 0
     end = len(raw)
     try:
         while pos < end:
             tag = raw[pos]
-            if tag == 0x0A or tag == 0x12:
+            if tag == _KEY_TAG or tag == _VALUE_TAG:  # noqa: SIM109  # builds no tuple
                 size = raw[pos + 1]
                 pos += 2
                 if size > 127:
@@ -217,17 +231,17 @@ def read_put(raw: bytes) -> Put:
                     if pos > start + _MAX_VARINT:
                         return _read_put_fallback(raw)
                 stop = pos + size
-                if tag == 0x0A:
+                if tag == _KEY_TAG:
                     key = raw[pos:stop]
                 else:
                     value = raw[pos:stop]
                 pos = stop
-            elif tag in (0x18, 0x20, 0x28, 0x30):
+            elif tag in (0x18, 0x20, 0x28, 0x30):  # the lease, or one of the flags
                 start = pos + 1
                 number, pos = read_varint(raw, start)
                 if pos > start + _MAX_VARINT:
                     return _read_put_fallback(raw)
-                if tag == 0x18:
+                if tag == _LEASE_TAG:
                     lease = number
                 else:
                     flags[(tag >> 3) - 4] = number
@@ -285,10 +299,10 @@ class Range:
 def read_range(raw: bytes) -> Range:
     """Parse a RangeRequest. Raises DecodeError if it is malformed."""
     # Fast path: a single key, with no option other than `serializable`.
-    if len(raw) > 1 and raw[0] == 0x0A and raw[1] < 128:
-        stop = 2 + raw[1]
-        if stop == len(raw) or raw[stop:] == _SERIALIZABLE:
-            return Range(RangeQuery(raw[2:stop]), stop < len(raw))
+    if len(raw) > 1 and raw[0] == _KEY_TAG and raw[1] < 128:
+        key_end = 2 + raw[1]
+        if key_end == len(raw) or raw[key_end:] == _SERIALIZABLE:
+            return Range(RangeQuery(raw[2:key_end]), serializable=key_end < len(raw))
     return range_from_proto(_parse_range(raw))
 
 
@@ -336,8 +350,8 @@ class Headers:
         elif revision == self._last:
             return self._last_bytes
         self._last = revision
-        mark = b"\x18" + self._revisions.encode(revision) if revision else b""
-        header = b"%b%b%b" % (self._fixed, mark, self._term_field)
+        revision_field = _REVISION_TAG + self._revisions.encode(revision) if revision else b""
+        header = b"%b%b%b" % (self._fixed, revision_field, self._term_field)
         # Four varints and their tags take under 128 bytes, so the length fits in one byte.
         self._last_bytes = b"\n%b%b" % (SMALL_VARINTS[len(header)], header)
         return self._last_bytes
@@ -345,7 +359,7 @@ class Headers:
 
 def inner_header(revision: int) -> bytes:
     """Encode the header of a response inside a transaction. It contains only the revision."""
-    return delimited(1, b"\x18" + varint(revision))
+    return delimited(1, _REVISION_TAG + varint(revision))
 
 
 def record_fields(tag: bytes, records: list[bytes]) -> bytes:

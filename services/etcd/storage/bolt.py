@@ -4,6 +4,16 @@
 file consists of 4096-byte pages: two copies of the meta page, a freelist, and B+ trees whose leaves
 hold the sorted keys of a bucket. The root tree lists the buckets. Integers are little-endian. Trees
 are built bottom-up from an iterator of sorted items, so the data need not fit into memory.
+
+    page header     page u64 | flags u16 | element count u16 | overflow pages u32
+    meta            magic u32 | version u32 | page size u32 | flags u32 | bucket |
+                    freelist page u64 | page count u64 | transaction ID u64, then a checksum u64
+    branch element  position u32 | key size u32 | child page u64
+    leaf element    flags u32 | position u32 | key size u32 | value size u32
+    bucket          root page u64 | sequence u64; if the root page is 0, a leaf page follows inline
+
+A page's elements come first, and then their keys and values. `position` is the distance from an
+element to its key.
 """
 
 from __future__ import annotations
@@ -144,7 +154,7 @@ class BoltWriter:
 
     def _page(self, page: int, flag: int, count: int, body: bytes) -> int:
         """Write a page and its overflow pages, and return the total number of pages."""
-        pages = -(-(_HEADER.size + len(body)) // PAGE)
+        pages = -(-(_HEADER.size + len(body)) // PAGE)  # rounded up
         data = _HEADER.pack(page, flag, count, pages - 1) + body
         self._write(page * PAGE, data.ljust(pages * PAGE, b"\0"))
         return pages
@@ -168,7 +178,8 @@ class BoltReader:
 
     def leaves(self, bucket: bytes, *, backwards: bool = False) -> Iterator[list[Item]]:
         """Yield a bucket's items page by page. `backwards` reverses only the order of the pages."""
-        value = dict(chain.from_iterable(self._walk(self._root))).get(bucket)
+        buckets = dict(chain.from_iterable(self._walk(self._root)))
+        value = buckets.get(bucket)
         if value is None:
             return
         (root, _) = _BUCKET.unpack_from(value)
@@ -179,22 +190,24 @@ class BoltReader:
 
     def _meta(self) -> tuple[int, int]:
         """Return the root page and the database size from the newest valid meta page."""
-        best: tuple[int, int, int] | None = None
+        newest_txid = -1
+        newest: tuple[int, int] | None = None
         for page in (0, 1):
             at = page * PAGE + _HEADER.size
             body = self._data[at : at + _META.size]
             if len(body) < _META.size:
                 break
-            magic, version, size, _, root, _, _, high, txid = _META.unpack(body)
+            magic, version, page_size, _, root, _, _, page_count, txid = _META.unpack(body)
             (checksum,) = _CHECKSUM.unpack_from(self._data, at + _META.size)
             valid = magic == _MAGIC and version == _VERSION and checksum == _fnv1a(body)
-            if valid and size == PAGE and (best is None or txid > best[0]):
-                best = txid, root, high * size
-        if best is None:
+            if valid and page_size == PAGE and txid > newest_txid:
+                newest_txid = txid
+                newest = root, page_count * page_size
+        if newest is None:
             raise CorruptError(
                 self._name, 0, "not an etcd database, or both meta pages are corrupt"
             )
-        return best[1], best[2]
+        return newest
 
     def _walk(self, page: int, backwards: bool = False, depth: int = 0) -> Iterator[list[Item]]:
         at = page * PAGE
@@ -213,15 +226,16 @@ class BoltReader:
 
     def _leaf(self, body: bytes, at: int) -> list[Item]:
         _, _, count, _ = _HEADER.unpack_from(body)
-        size = len(body)
+        page_size = len(body)
         offsets = range(_HEADER.size, _HEADER.size + count * _LEAF.size, _LEAF.size)
-        if offsets.stop > size:
+        if offsets.stop > page_size:
             raise CorruptError(self._name, at, "truncated page")
         elements = _LEAF.iter_unpack(body[offsets.start : offsets.stop])
+        # An item that does not fit is left out here, and reported below.
         items = [
-            (body[middle - key_size : middle], body[middle : middle + value_size])
+            (body[key_end - key_size : key_end], body[key_end : key_end + value_size])
             for offset, (_, position, key_size, value_size) in zip(offsets, elements, strict=True)
-            if (middle := offset + position + key_size) + value_size <= size
+            if (key_end := offset + position + key_size) + value_size <= page_size
         ]
         if len(items) < count:
             raise CorruptError(self._name, at, "an item extends beyond its page")

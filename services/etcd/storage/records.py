@@ -124,7 +124,8 @@ class SegmentScanResult:
 
 def record_size(payload: int) -> int:
     """Return the on-disk size of a record with a payload of `payload` bytes."""
-    return -(-(_RECORD.size + payload + 1) // ALIGN) * ALIGN
+    unpadded = _RECORD.size + payload + 1  # with the end marker
+    return -(-unpadded // ALIGN) * ALIGN  # rounded up
 
 
 def encode_batch(
@@ -186,8 +187,8 @@ def _read_header(view: memoryview, salt: int, at: int) -> tuple[int, int, int, i
     """Return length, batch, CRC and kind from the record header at `at`, or None if invalid."""
     if at + _RECORD.size > len(view):
         return None
-    seen, length, batch, crc, kind, _, check = _RECORD.unpack_from(view, at)
-    if seen != salt or check != _header_check(salt, length, batch, kind, crc):
+    stored_salt, length, batch, crc, kind, _, check = _RECORD.unpack_from(view, at)
+    if stored_salt != salt or check != _header_check(salt, length, batch, kind, crc):
         return None
     return length, batch, crc, kind
 
@@ -237,13 +238,15 @@ def _later_batch(data: bytes, salt: int, at: int) -> int | None:
     Such a record proves that the data at `at` was synced.
     """
     view = memoryview(data)
-    needle = _CRC.pack(salt)
-    found = data.find(needle, at + 1)
-    while found >= 0:
-        header = _read_header(view, salt, found)
-        if header is not None and header[1] > at and _read(view, salt, found) is not None:
-            return found
-        found = data.find(needle, found + 1)
+    record_start = _CRC.pack(salt)
+    offset = data.find(record_start, at + 1)
+    while offset >= 0:
+        header = _read_header(view, salt, offset)
+        if header is not None:
+            _, batch_start, _, _ = header
+            if batch_start > at and _read(view, salt, offset) is not None:
+                return offset
+        offset = data.find(record_start, offset + 1)
     return None
 
 
@@ -251,9 +254,13 @@ def _has_missing_bytes(view: memoryview, salt: int, at: int, end: int) -> bool:
     """Return whether the batch at `at` lacks its last bytes or an entire sector."""
     header = _read_header(view, salt, at)
     if header is None:
-        if end - at < _RECORD.size:
+        if end - at < _RECORD.size:  # the data ends within the record's header
             return True
-    elif end <= at + _RECORD.size + header[0]:
-        return True
-    edges = [at, *range((at // _SECTOR + 1) * _SECTOR, end, _SECTOR), end]
-    return any(not bytes(view[a:b]).strip(b"\0") for a, b in pairwise(edges))
+    else:
+        length, _, _, _ = header
+        if end <= at + _RECORD.size + length:  # the data ends before the record's end marker
+            return True
+    # A lost sector has only zeros.
+    next_sector = (at // _SECTOR + 1) * _SECTOR
+    edges = [at, *range(next_sector, end, _SECTOR), end]
+    return any(not bytes(view[start:stop]).strip(b"\0") for start, stop in pairwise(edges))

@@ -28,6 +28,8 @@ _BUFFER = 1 << 20
 _SYNC_BYTES = 4 << 20
 """Sync after this many bytes, so that a WAL sync on the same disk never waits for more."""
 SUFFIX = ".snap"
+_INDEX_DIGITS = slice(17, 33)
+"""The index in a file name, TERM-INDEX.snap. Each number has 16 hexadecimal digits."""
 
 
 class SnapshotWriter:
@@ -36,8 +38,10 @@ class SnapshotWriter:
     def __init__(self, files: Files, mark: SnapshotMark) -> None:
         self._files = files
         self.name = mark.name
-        self.size = self._synced = 0
-        self._crc = self._count = 0
+        self.size = 0
+        self._synced = 0
+        self._crc = 0
+        self._count = 0
         self._buffer: list[bytes] = []
         self._buffered = 0
         try:
@@ -122,7 +126,7 @@ class SnapshotStore:
         for name in names[:-count]:
             self.files.remove(name)
         kept = names[-count:]
-        return min((int(name[17:33], 16) for name in kept), default=0)
+        return min((int(name[_INDEX_DIGITS], 16) for name in kept), default=0)
 
 
 def read_chunks(files: Files, name: str) -> Iterator[bytes]:
@@ -159,23 +163,24 @@ class _Reader:
             raise CorruptError(self._path, 0, "header checksum mismatch")
 
     def chunks(self) -> Iterator[bytes]:
-        total = count = 0
-        pending: bytes | None = None
+        total_crc = 0
+        count = 0
+        pending: bytes | None = None  # the last chunk waits until the trailer is checked
         while True:
             at = self._at
             length, crc = _FRAME.unpack(self._take(_FRAME.size))
-            if length == 0:
+            if length == 0:  # this is the start of the trailer
                 break
             chunk = self._take(length)
             if crc32c(chunk) != crc:
                 raise CorruptError(self._path, at, "chunk checksum mismatch")
-            total = crc32c(_LENGTH.pack(crc), total)
-            count = count + 1
+            total_crc = crc32c(_LENGTH.pack(crc), total_crc)
+            count += 1
             if pending is not None:
                 yield pending
             pending = chunk
         rest = self._take(_TRAILER.size - _FRAME.size)
-        if _FRAME.pack(0, crc) + rest != _TRAILER.pack(0, total, count, _END_MAGIC):
+        if _FRAME.pack(0, crc) + rest != _TRAILER.pack(0, total_crc, count, _END_MAGIC):
             raise CorruptError(self._path, at, "the trailer does not match the chunks")
         if pending is not None:
             yield pending

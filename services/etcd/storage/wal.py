@@ -40,6 +40,7 @@ latency.
 _STATE: Final = Struct("<QQQ")
 _MARK: Final = Struct("<QQ??HHHH")
 _FIRST: Final = Struct("<QQI")
+"""The start of a block of entries: the first index, the term and the count. See `entries`."""
 _SEAL_SIZE: Final = record_size(0)
 
 
@@ -62,10 +63,10 @@ class SnapshotMark:
 
     def encode(self) -> bytes:
         """Encode the mark as the payload of a SNAPSHOT record."""
-        c = self.conf_state
-        members = (c.voters, c.learners, c.voters_outgoing, c.learners_next)
+        conf = self.conf_state
+        members = (conf.voters, conf.learners, conf.voters_outgoing, conf.learners_next)
         header = _MARK.pack(
-            self.index, self.term, self.resets_log, c.auto_leave, *map(len, members)
+            self.index, self.term, self.resets_log, conf.auto_leave, *map(len, members)
         )
         return header + pack(f"<{sum(map(len, members))}Q", *chain.from_iterable(members))
 
@@ -147,46 +148,48 @@ def scan_wal(files: Files) -> WalSummary | None:
     names = [name for name in files.names() if name.endswith(".wal")]
     if not names:
         return None
-    heads: list[SegmentHeader] = []
-    seen = _ScanState()
-    found: SegmentScanResult | None = None
+    headers: list[SegmentHeader] = []
+    totals = _ScanState()
+    last_scan: SegmentScanResult | None = None
     for name in names:
         data = _load(files, name)
         header = SegmentHeader.decode(files.path(name), data)
-        if found is not None:
-            _check_link(files, heads[-1], found, header)
+        if last_scan is not None:
+            _check_link(files, headers[-1], last_scan, header)
         else:
-            seen.last_index = header.index - 1
-        found = scan(files.path(name), data, header)
+            totals.last_index = header.index - 1
+        last_scan = scan(files.path(name), data, header)
         view = memoryview(data)
-        for record in found.records:
-            seen.add_record(
+        for record in last_scan.records:
+            totals.add_record(
                 files.path(name), record.start, record.kind, view[record.start : record.end]
             )
-        heads.append(header)
-    assert found is not None
-    return WalSummary(tuple(heads), tuple(seen.marks), seen.state, seen.last_index, found)
+        headers.append(header)
+    assert last_scan is not None
+    return WalSummary(
+        tuple(headers), tuple(totals.marks), totals.state, totals.last_index, last_scan
+    )
 
 
 def _check_link(
-    files: Files, before: SegmentHeader, ended: SegmentScanResult, header: SegmentHeader
+    files: Files, previous: SegmentHeader, previous_scan: SegmentScanResult, header: SegmentHeader
 ) -> None:
-    if header.sequence != before.sequence + 1:
-        reason = f"segment {header.sequence} follows segment {before.sequence}: a file is missing"
+    if header.sequence != previous.sequence + 1:
+        reason = f"segment {header.sequence} follows segment {previous.sequence}: a file is missing"
         raise CorruptError(files.path(header.name), 0, reason)
-    if not ended.sealed or ended.torn_end != ended.end:
+    if not previous_scan.sealed or previous_scan.torn_end != previous_scan.end:
         reason = "the segment is incomplete, but a later segment exists"
-        raise CorruptError(files.path(before.name), ended.end, reason)
-    if header.chain != ended.chain:
+        raise CorruptError(files.path(previous.name), previous_scan.end, reason)
+    if header.chain != previous_scan.chain:
         reason = "the chain checksum does not match the previous segment"
         raise CorruptError(files.path(header.name), 0, reason)
-    if (header.cluster, header.node) != (before.cluster, before.node):
+    if (header.cluster, header.node) != (previous.cluster, previous.node):
         raise CorruptError(files.path(header.name), 0, "the segment belongs to another member")
 
 
-def replay(files: Files, found: WalSummary, index: int) -> Iterator[tuple[RecordType, bytes]]:
+def replay(files: Files, summary: WalSummary, index: int) -> Iterator[tuple[RecordType, bytes]]:
     """Yield all records from the start of the segment that contains entry `index` onward."""
-    for header in found.headers[found.first_segment(index) :]:
+    for header in summary.headers[summary.first_segment(index) :]:
         data = _load(files, header.name)
         for record in scan(files.path(header.name), data, header).records:
             yield record.kind, data[record.start : record.end]
@@ -222,9 +225,8 @@ class _Segment:
         """Append data at `offset` and sync. Raises StorageFailed."""
         end = offset + len(data)
         if end > self.filled:
-            self.filled = max(
-                end, min(-(-end // _ZERO_FILL_BYTES) * _ZERO_FILL_BYTES, self.header.size)
-            )
+            rounded_up = -(-end // _ZERO_FILL_BYTES) * _ZERO_FILL_BYTES
+            self.filled = max(end, min(rounded_up, self.header.size))
             data += bytes(self.filled - end)
         try:
             if self.handle is None:
@@ -263,35 +265,35 @@ class Wal:
         self._node = node
         self._chain = 0
         self._at = HEADER_SIZE
-        self._segments = [self._segment(1, 1, segment_size, 0)]
+        self._segments = [self._segment(sequence=1, index=1, size=segment_size, chain=0)]
         self._next_index = 1
         self._state = HardState()
         self._mark: SnapshotMark | None = None
         self.bytes_written = 0
 
     @classmethod
-    def resume(cls, files: Files, found: WalSummary, segment_size: int = SEGMENT_SIZE) -> Wal:
+    def resume(cls, files: Files, summary: WalSummary, segment_size: int = SEGMENT_SIZE) -> Wal:
         """Open an existing WAL for appending, and zero out any torn write at its end.
 
         Raises:
             StorageFailed: the last segment cannot be opened or written.
         """
-        last = found.headers[-1]
+        last = summary.headers[-1]
         wal = cls(files, last.cluster, last.node, segment_size)
-        wal._segments = [_Segment(header, files) for header in found.headers]
-        wal._chain = found.tail.chain
-        wal._at = found.tail.end
-        wal._next_index = found.last_index + 1
-        wal._state = found.state
-        wal._mark = found.marks[-1] if found.marks else None
+        wal._segments = [_Segment(header, files) for header in summary.headers]
+        wal._chain = summary.tail.chain
+        wal._at = summary.tail.end
+        wal._next_index = summary.last_index + 1
+        wal._state = summary.state
+        wal._mark = summary.marks[-1] if summary.marks else None
         try:
             wal._segments[-1].handle = files.open(last.name)
         except OSError as error:
             raise StorageFailed(files.path(last.name), error) from error
-        if found.tail.torn_end > found.tail.end:
-            wal._segments[-1].write(wal._at, bytes(found.tail.torn_end - found.tail.end))
-        if found.tail.sealed:
-            wal._cut(0)
+        if summary.tail.torn_end > summary.tail.end:
+            wal._segments[-1].write(wal._at, bytes(summary.tail.torn_end - summary.tail.end))
+        if summary.tail.sealed:
+            wal._cut(needed=0)
         return wal
 
     def append(
@@ -310,7 +312,8 @@ class Wal:
         mark: SnapshotMark | None = None,
     ) -> Write:
         """Like `append`, for several runs of consecutive entries. Later runs overwrite earlier."""
-        before = self._mark, self._state
+        previous_mark = self._mark
+        previous_state = self._state
         parts: list[tuple[RecordType, bytes]] = []
         if mark is not None:
             parts.append((RecordType.SNAPSHOT, mark.encode()))
@@ -323,8 +326,10 @@ class Wal:
             return Write((), 0)
         size = sum(record_size(len(payload)) for _, payload in parts) + _SEAL_SIZE
         pieces: list[tuple[_Segment, int, bytes]] = []
-        if self._at == HEADER_SIZE or self._at + size > self._segments[-1].header.size:
-            carried = _carried_records(*before)
+        segment_is_empty = self._at == HEADER_SIZE
+        if segment_is_empty or self._at + size > self._segments[-1].header.size:
+            # This batch is the first of a segment.
+            carried = _carried_records(previous_mark, previous_state)
             size += sum(record_size(len(payload)) for _, payload in carried)
             pieces = self._ensure_space(size)
             parts = carried + parts
@@ -342,12 +347,12 @@ class Wal:
 
     def release(self, index: int) -> list[str]:
         """Release segments that hold only entries before `index`. Return the files to delete."""
-        keep = 0
+        first_kept = 0
         for at, segment in enumerate(self._segments):
             if segment.header.index <= index:
-                keep = at
-        released = self._segments[:keep]
-        self._segments = self._segments[keep:]
+                first_kept = at
+        released = self._segments[:first_kept]
+        self._segments = self._segments[first_kept:]
         for segment in released:
             _close(segment)
         return [segment.header.name for segment in released]

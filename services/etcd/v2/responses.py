@@ -33,7 +33,7 @@ def json_text(text: str) -> str:
 
 def json_bytes(data: bytes) -> bytes:
     """Encode a key or a value as a JSON string."""
-    if data.translate(_BLANK_OTHERS) == data:
+    if data.translate(_BLANK_OTHERS) == data:  # no byte needs an escape
         return b'"%b"' % data
     return json_text(data.decode("utf-8", "surrogateescape")).encode()
 
@@ -45,7 +45,7 @@ def _encode(document: object) -> str:
         return "{" + ",".join(f"{json_text(k)}:{_encode(v)}" for k, v in document.items()) + "}"
     if isinstance(document, list | tuple):
         return "[" + ",".join(_encode(item) for item in document) + "]"
-    return json.dumps(document).removesuffix(".0")
+    return json.dumps(document).removesuffix(".0")  # Go writes 1.0 as 1
 
 
 def json_response(

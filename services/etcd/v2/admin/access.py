@@ -64,27 +64,28 @@ class Caller:
 
         Unless `may_read_tree(path)` holds, each node of the result needs `may_read` as well.
         """
-        return self._matches(READ, written, recursive) and (
-            not recursive or self._covers_children(READ, path)
-        )
+        if not self._matches(READ, written, recursive):
+            return False
+        return not recursive or self._covers_children(READ, path)
 
     def may_change(self, written: bytes, path: bytes, recursive: bool, compares: bool) -> bool:
         """Return whether the caller may send a PUT or DELETE.
 
         `compares` is whether it has prevValue or prevIndex, whose outcome reveals the node.
         """
-        return (
-            self._matches(WRITE, written, recursive)
-            and (self.may_write_tree(path) if recursive else self._covers(WRITE, path))
-            and (not compares or self.may_read(path))
-        )
+        if not self._matches(WRITE, written, recursive):
+            return False
+        may_write = self.may_write_tree(path) if recursive else self._covers(WRITE, path)
+        if not may_write:
+            return False
+        return not compares or self.may_read(path)
 
     def may_append(self, written: bytes, path: bytes) -> bool:
         """Return whether the caller may POST, which creates a child with a name of digits."""
         directory = path.rstrip(b"/")
-        return self._matches(WRITE, written, False) and self._covers(
-            WRITE, directory + b"/0", directory + b"/:"
-        )
+        if not self._matches(WRITE, written, recursive=False):
+            return False
+        return self._covers(WRITE, directory + b"/0", directory + b"/:")  # ":" follows "9"
 
     # --- nodes
 
@@ -129,4 +130,6 @@ class Caller:
         if self._user is None:
             return (GUEST,) if self._guest and auth.v2_guests else ()
         current = auth.user(self._user.name)
-        return current.roles if current and current.password == self._user.password else ()
+        if current is None or current.password != self._user.password:
+            return ()
+        return current.roles

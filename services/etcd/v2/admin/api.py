@@ -82,7 +82,7 @@ class AdminApi:
 
     async def _route(self, request: HttpRequest) -> HttpResponse:
         method = request.method
-        match request.path.split("/")[2:]:
+        match request.path.split("/")[2:]:  # the segments after /v2/
             case ["machines"]:
                 if method not in ("GET", "HEAD"):
                     return method_not_allowed("GET", "HEAD")
@@ -150,10 +150,11 @@ class AdminApi:
         return HttpResponse(200, (JSON_TYPE,))
 
     async def _list(self, request: HttpRequest, caller: Caller) -> HttpResponse:
-        return json_response(200, self._accounts[request.path.split("/")[3]].list())
+        kind = request.path.split("/")[3]  # /v2/auth/KIND
+        return json_response(200, self._accounts[kind].list())
 
     async def _account(self, request: HttpRequest, caller: Caller) -> HttpResponse:
-        kind, written = request.path.split("/")[3:5]
+        kind, written = request.path.split("/")[3:5]  # /v2/auth/KIND/NAME
         accounts = self._accounts[kind]
         name = decode_raw(written.encode("utf-8", "surrogateescape"))
         if request.method == "GET":

@@ -83,10 +83,10 @@ class AuthChanges:
                 await self._propose(self._info(caller), step.request)
                 applied += 1
         except EtcdError as error:
-            code = error.error_code
-            refusal = _refusal(code)
-            # A step that timed out may still be applied.
-            await self._undo(caller, steps[: applied if refusal else applied + 1])
+            refusal = _refusal(error.error_code)
+            # Unless the failed step was refused, it may still be applied, as after a timeout.
+            maybe_applied = applied if refusal else applied + 1
+            await self._undo(caller, steps[:maybe_applied])
             raise refusal or error from None
 
     async def _undo(self, caller: Caller, steps: Sequence[Step]) -> None:
@@ -113,8 +113,9 @@ class AuthChanges:
             request.SerializeToString(),
             lambda result: None if future.done() else future.set_result(result),
         )
-        if (code := (await future).error_code) is not None:
-            raise EtcdError(code)
+        outcome = await future
+        if outcome.error_code is not None:
+            raise EtcdError(outcome.error_code)
 
 
 def _refusal(code: ErrorCode) -> Refused | None:

@@ -106,15 +106,20 @@ class Authenticator:
         return Caller(self._machine, user, any_spelling=self._strict) if user else self.guest
 
     def _claim(self, header: str) -> tuple[User | None, bytes]:
-        """Return the user that an Authorization header names, if it has a password, and its own."""
+        """Return the user and the password of an Authorization header.
+
+        The user is None if the header is invalid, or if the user is unknown or has no password.
+        """
         scheme, _, encoded = header.partition(" ")
         try:
             name, colon, password = base64.b64decode(encoded, validate=True).partition(b":")
         except ValueError:
             return None, b""
         user = self._machine.auth.user(decode_raw(name))
-        valid = scheme.lower() == "basic" and colon and user and user.password
-        return (user if valid else None), password
+        is_well_formed = scheme.lower() == "basic" and bool(colon)
+        if not is_well_formed or user is None or not user.password:
+            return None, password
+        return user, password
 
     def _attempt(self, user: User, password: bytes) -> _Attempt:
         return user.password, hashlib.blake2s(password, key=self._secret).digest()

@@ -39,9 +39,11 @@ def decode(body: bytes, whole: bool = False) -> object:
 
 
 def _trailing_error(character: str) -> str:
-    # Go quotes a character in the same way wherever it is unexpected.
-    problem = syntax_error(("1e" if character == "r" else "t") + character)
-    return f"{problem.partition(' in ')[0]} after top-level value"
+    # Go quotes a character in the same way wherever it is unexpected. So provoke an error for it,
+    # and keep the start of the message. Only "r" may follow the "t" of `true`.
+    before = "1e" if character == "r" else "t"
+    invalid_character = syntax_error(before + character).partition(" in ")[0]
+    return f"{invalid_character} after top-level value"
 
 
 def _syntax_error(text: str) -> str:

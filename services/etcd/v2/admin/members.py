@@ -29,7 +29,10 @@ _URL_SYNTAX = (
     (r"\w+://[^/?#]*(:[0-9]*[^0-9:/?#@\]][^:/?#@\]]*)(?:$|[/?#])", "invalid port {} after host"),
     (r"\w+://(?:[^/?#]*@)?+[^/?#]*?([ \\^`{|}])", "invalid character {} in host name"),
 )
-"""The mistakes that Go's URL parser reports before etcd looks at a URL."""
+"""The mistakes that Go's URL parser reports before etcd looks at a URL.
+
+Each has a pattern that detects it, and Go's message. A pattern's group fills the message's `{}`.
+"""
 
 
 class Members:
@@ -100,8 +103,8 @@ def parse_member_id(text: str) -> int:
 
 async def read_peer_urls(request: HttpRequest) -> tuple[str, ...]:
     """Return the sorted URLs of a body `{"peerURLs": [...]}`. Raises Refused."""
-    kind, parameters, _ = request.header("content-type").partition(";")
-    if parameters:
+    kind, semicolon, _ = request.header("content-type").partition(";")
+    if semicolon:
         kind = kind.lower().strip()
     if kind != "application/json":
         raise Refused(415, f"Bad Content-Type {kind}, accept application/json")

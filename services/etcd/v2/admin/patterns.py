@@ -17,7 +17,8 @@ FIRST_KEY = b"\0"
 def prefix_range(prefix: bytes) -> KeyRange:
     """Return the range of all keys that begin with `prefix`."""
     stem = prefix.rstrip(b"\xff")
-    return prefix or FIRST_KEY, (stem[:-1] + bytes((stem[-1] + 1,)) if stem else OPEN_END)
+    end = stem[:-1] + bytes((stem[-1] + 1,)) if stem else OPEN_END
+    return prefix or FIRST_KEY, end
 
 
 def to_range(pattern: bytes) -> KeyRange:
@@ -30,5 +31,7 @@ def to_pattern(key: bytes, range_end: bytes) -> bytes:
     for pattern in (key, key + b"*", b"*"):
         if to_range(pattern) == (key, range_end):
             return pattern
-    end = b"<open ended>" if range_end == OPEN_END else range_end or key + b"\0"
+    if range_end == OPEN_END:
+        return b"[%s, <open ended>)" % key
+    end = range_end or key + b"\0"
     return b"[%s, %s)" % (key, end)

@@ -42,7 +42,11 @@ class _Patterns:
         return cls({action: kv.strings(action) for action in _ACTIONS[READWRITE]})
 
     def __iter__(self) -> Iterator[tuple[str, str]]:
-        return ((action, each) for action, found in self.lists.items() for each in found or ())
+        return (
+            (action, pattern)
+            for action, patterns in self.lists.items()
+            for pattern in patterns or ()
+        )
 
     def __bool__(self) -> bool:
         return any(self.lists.values())
@@ -87,6 +91,7 @@ class Roles:
                 await self._update(caller, name, sent["grant"], sent["revoke"])
                 return 200, self.get(name)
             await self._create(caller, name, sent["permissions"])
+        # The response repeats `permissions`, and each other field that the request has.
         echoed = (field for field in sent if field == "permissions" or body.has(field))
         return 201, {"role": name, **{field: {"kv": sent[field].lists} for field in echoed}}
 
@@ -119,9 +124,10 @@ class Roles:
             raise auth_error(400, "Role not updated. Use grant/revoke to update the role.")
         before = _permissions(old)
         after = _permissions(new)
+        changed_ranges = sorted({keys for _, keys in old ^ new})
         steps = [
-            Step(_setting(name, keys, after), _setting(name, keys, before))
-            for keys in sorted({keys for _, keys in old ^ new})
+            Step(_setting(name, keys, after), undo=_setting(name, keys, before))
+            for keys in changed_ranges
         ]
         await self._changes.commit(caller, steps)
         log.info("updated a role", extra={"fields": {"role-name": name}})
@@ -176,19 +182,17 @@ def _grants(role: Role) -> _Grants:
 
 def _permissions(grants: _Grants) -> dict[KeyRange, Permission]:
     """Merge reading and writing, because a v3 role has one permission for each range."""
-    return {
-        keys: Permission(
-            _KINDS[tuple(action for action in _ACTIONS[READWRITE] if (action, keys) in grants)],
-            *keys,
-        )
-        for keys in sorted({keys for _, keys in grants})
-    }
+    permissions: dict[KeyRange, Permission] = {}
+    for keys in sorted({granted for _, granted in grants}):
+        actions = tuple(action for action in _ACTIONS[READWRITE] if (action, keys) in grants)
+        permissions[keys] = Permission(_KINDS[actions], *keys)
+    return permissions
 
 
 def _setting(
     name: str, keys: KeyRange, permissions: Mapping[KeyRange, Permission]
 ) -> rpc_pb2.AuthRoleGrantPermissionRequest | rpc_pb2.AuthRoleRevokePermissionRequest:
-    """Return the request after which a role has what `permissions` has for this range."""
+    """Return the request that sets a range's permission as in `permissions`, or else revokes it."""
     if keys in permissions:
         return rpc_pb2.AuthRoleGrantPermissionRequest(name=name, perm=permissions[keys].to_proto())
     return rpc_pb2.AuthRoleRevokePermissionRequest(role=name, key=keys[0], range_end=keys[1])

@@ -34,7 +34,10 @@ class Users:
         """Return one user with its roles."""
         auth = self._changes.auth
         roles = [role_document(find_role(auth, role)) for role in self._find(name).roles]
-        return {"user": shown(name), **({"roles": roles} if roles else {})}
+        document: Document = {"user": shown(name)}
+        if roles:
+            document["roles"] = roles
+        return document
 
     async def put(self, caller: Caller, name: str, body: Struct) -> tuple[int, Document]:
         """Create or update a user. Return the status, and the user with its roles' names."""
@@ -48,7 +51,9 @@ class Users:
             raise Refused(400, "User JSON contains both roles and grant/revoke")
         hashed = await self._hash(password) if password else ""
         async with self._changes.begin(caller):
-            if grant or revoke or (not roles and self._changes.auth.user(name)):
+            exists = self._changes.auth.user(name) is not None
+            is_update = bool(grant or revoke) or (exists and not roles)
+            if is_update:
                 await self._update(caller, self._find(name), hashed, grant, revoke)
                 return 200, {"user": name, "roles": self._find(name).roles}
             # Upstream reports 200 for a user that is created with roles.
@@ -99,7 +104,9 @@ class Users:
         if hashed:
             steps.append(_password_change(user, hashed))
         # The role root goes last, because callers may be giving up their own.
-        steps += (_revoking(name, role) for role in sorted(old - new, key=ROOT.__eq__))
+        steps += (
+            _revoking(name, role) for role in sorted(old - new, key=lambda role: role == ROOT)
+        )
         await self._changes.commit(caller, steps)
         log.info("updated a user", extra={"fields": {"user-name": name}})
 

@@ -60,13 +60,13 @@ class ClusterError(ClientError):
     """
 
     def __init__(self, failures: Sequence[TransportError]) -> None:
-        lines = [f"error #{number}: {each.message}\n" for number, each in enumerate(failures)]
+        lines = [f"error #{number}: {failure.message}\n" for number, failure in enumerate(failures)]
         super().__init__(
             "; ".join(["client: etcd cluster is unavailable or misconfigured", *lines]),
-            next((each.hint for each in failures if each.hint), ""),
+            next((failure.hint for failure in failures if failure.hint), ""),
         )
         self.detail = "".join(lines)
-        self.unreachable = all(each.unreachable for each in failures)
+        self.unreachable = all(failure.unreachable for failure in failures)
 
 
 class KeysError(ClientError):

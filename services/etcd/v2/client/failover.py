@@ -55,6 +55,7 @@ class FailoverClient:
         self._header_timeout = header_timeout
         self._total_timeout = total_timeout
         self._pinned = 0
+        """The index of the endpoint that is tried first."""
         self.set_endpoints(endpoints)
 
     def set_endpoints(self, endpoints: Iterable[str]) -> None:
@@ -76,14 +77,15 @@ class FailoverClient:
             ClusterError: all endpoints failed. With `once`, the error is a TransportError.
             DeadlineError: the total timeout has passed.
         """
-        return self._failing_over(request, once, time.monotonic() + self._total_timeout)[0]
+        response, _ = self._failing_over(request, once, time.monotonic() + self._total_timeout)
+        return response
 
     def wait(self, request: Request) -> tuple[Response, Body]:
         """Start a watch, to which the timeouts do not apply. Raises ClusterError.
 
         With status 200, the body is still to be read, which can raise TransportError.
         """
-        return self._failing_over(request, False, None)
+        return self._failing_over(request, once=False, deadline=None)
 
     def leave(self) -> None:
         """Turn to the next endpoint."""
@@ -111,7 +113,8 @@ class FailoverClient:
             response, body = self._attempt(endpoint, url, request, deadline)
             if response.status >= 500:
                 raise _server_error(endpoint, response)
-            if response.status // 100 != 3:
+            is_redirect = 300 <= response.status < 400
+            if not is_redirect:
                 return response, body
             url = _redirect_target(url, response)
         raise TransportError("client: too many redirects")
@@ -130,7 +133,8 @@ class FailoverClient:
             response, body = self.transport.open(
                 url, request, authorization, header_deadline, deadline
             )
-            if deadline is not None or response.status != 200:
+            is_open_watch = deadline is None and response.status == 200
+            if not is_open_watch:
                 response = response._replace(body=b"".join(body))
             return response, body
         except TimeoutError as error:

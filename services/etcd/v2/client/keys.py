@@ -70,8 +70,8 @@ class Keys:
         prev_exist: bool | None = None,
     ) -> Result:
         """Write a key, or a directory if `value` is None."""
-        query = {
-            "dir": value is None or None,
+        query: _Parameters = {
+            "dir": True if value is None else None,
             "prevValue": prev_value or None,
             "prevIndex": prev_index or None,
             "prevExist": prev_exist,
@@ -125,7 +125,7 @@ class Keys:
             try:
                 with closing(body):
                     if response.status != 200:
-                        _result(response)
+                        _result(response)  # raises the server's error
                     started = True
                     yield from position.follow(response, body)
             except TransportError:
@@ -133,7 +133,7 @@ class Keys:
             except KeysError as error:
                 if error.code != _HISTORY_CLEARED or not started:
                     raise
-                if position.seen:
+                if position.seen:  # events of that index have arrived, so try the next index
                     position = _Position(position.index + 1)
                     continue
                 if on_gap is None:
@@ -154,8 +154,9 @@ class Keys:
                 raise
             return [], error.index
         nodes = [found.node]
-        for node in nodes if recursive else ():
-            nodes += node.nodes
+        if recursive:
+            for node in nodes:  # the list grows during the loop, until it has all descendants
+                nodes += node.nodes
         changed = (node for node in nodes if not node.dir and node.modified_index >= index)
         ordered = sorted(changed, key=lambda node: node.modified_index)
         return [Result("set", node, None, found.etcd_index) for node in ordered], found.etcd_index
@@ -177,9 +178,9 @@ class _Position:
 
     def follow(self, response: Response, body: Iterable[bytes]) -> Iterator[Result]:
         """Yield the new events of a response with status 200."""
-        start = response.headers.get("x-etcd-index", "")
-        if not self.index and start.isdecimal():
-            self.index = int(start) + 1
+        etcd_index = response.headers.get("x-etcd-index", "")
+        if not self.index and etcd_index.isdecimal():
+            self.index = int(etcd_index) + 1
         self.advanced = False
         for lines in _lines(body):
             for line in lines:
@@ -195,7 +196,7 @@ class _Position:
                     yield event
             if response.headers.get("x-etcd-stream") != "complete":
                 # Upstream's stream can fall silent after an event, so it serves as a long poll.
-                self.index = self.index + 1
+                self.index += 1
                 self.seen = set()
                 return
 
@@ -212,13 +213,15 @@ def _lines(body: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 def _request(method: str, key: str, query: _Parameters, form: _Parameters | None = None) -> Request:
-    target = f"/v2/keys{wire.escape_path(key) if key else ''}?{_encode(query)}".removesuffix("?")
+    path = wire.escape_path(key) if key else ""
+    target = f"/v2/keys{path}?{_encode(query)}".removesuffix("?")
     if form is None:
         return Request(method, target)
     return Request(method, target, _encode(form).encode(), "application/x-www-form-urlencoded")
 
 
 def _encode(parameters: _Parameters) -> str:
+    """Encode a query or a form. A parameter whose value is None is left out."""
     pairs = [
         (name, str(value).lower() if isinstance(value, bool) else value)
         for name, value in sorted(parameters.items())

@@ -87,7 +87,7 @@ class Transport:
         """Like `send`, but return after the headers. Closing the body closes the connection."""
         parser = http1.ResponseParser(max_body_bytes=None)
         body = self._request(parser, url, request, authorization, header_deadline, deadline)
-        next(body)
+        next(body)  # sends the request, and reads up to the end of the headers
         assert parser.response is not None
         return parser.response, body
 
@@ -125,11 +125,11 @@ class Transport:
     def _connect(
         self, url: SplitResult, proxy: SplitResult | None, deadline: float | None
     ) -> socket.socket:
-        limit = time.monotonic() + self._dial_timeout
+        dial_deadline = time.monotonic() + self._dial_timeout
         try:
-            return self._establish(url, proxy, min(limit, deadline or limit))
+            return self._establish(url, proxy, min(dial_deadline, deadline or dial_deadline))
         except TimeoutError:
-            if deadline is not None and deadline <= limit:
+            if deadline is not None and deadline <= dial_deadline:
                 raise ConnectTimeoutError from None
             message = f"dial tcp {sockets.authority(proxy or url)}: i/o timeout"
             raise TransportError(message, sent=False, unreachable=True) from None
@@ -205,7 +205,7 @@ def _split(url: str) -> SplitResult:
     try:
         parts = urlsplit(url)
         if parts.scheme.startswith("http"):
-            _ = parts.port
+            _ = parts.port  # raises ValueError if the port is invalid
     except ValueError as error:
         raise TransportError(f"dial tcp: {error}", sent=False, unreachable=True) from error
     if parts.scheme not in sockets.DEFAULT_PORTS:

@@ -42,9 +42,9 @@ def _tree(top: Node, pause: Callable[[], None] | None) -> bytes:
     if not top.nodes:
         return _leaf(top)
     out: list[bytes] = []
-    todo: list[Node | bytes] = [top]
+    todo: list[Node | bytes] = [top]  # a stack of nodes, and of text to emit between them
     while todo:
-        if pause is not None and not len(out) % _PARTS_PER_PAUSE:
+        if pause is not None and len(out) % _PARTS_PER_PAUSE == 0:
             pause()
         item = todo.pop()
         if isinstance(item, bytes):
@@ -57,7 +57,7 @@ def _tree(top: Node, pause: Callable[[], None] | None) -> bytes:
             for child in reversed(item.nodes):
                 todo.append(child)
                 todo.append(b",")
-            todo.pop()
+            todo.pop()  # no comma before the first child
     return b"".join(out)
 
 

@@ -46,6 +46,7 @@ def _check_escapes(data: bytes) -> None:
     broken = _BROKEN_ESCAPE.search(data)
     if broken is not None:
         at = broken.start()
+        # The escape is in a name if its field has had no "=" yet.
         in_name = data.rfind(b"=", 0, at) <= data.rfind(b"&", 0, at)
         text = broken[0].partition(b"=")[0] if in_name else broken[0]
         raise GoError(f"invalid URL escape {quote(text)}")
@@ -55,6 +56,7 @@ def _unescape(data: bytes) -> bytes:
     """Decode valid percent escapes. `urllib` would create an object for each of them."""
     if _PERCENT not in data:
         return data
+    # Turn each %41 into \x41, which the codec decodes.
     backslashed = data.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
     return backslashed.decode("unicode_escape").encode("latin-1")
 
@@ -65,8 +67,10 @@ def is_form(content_type: str) -> bool:
     Raises:
         GoError: the type is malformed.
     """
-    if content_type == _FORM_TYPE or not content_type:
-        return bool(content_type)
+    if content_type == _FORM_TYPE:
+        return True
+    if not content_type:
+        return False
     base = content_type.partition(";")[0]
     media_type = base.strip().lower()
     _check_media_type(media_type)

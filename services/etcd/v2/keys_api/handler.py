@@ -54,6 +54,7 @@ class KeysApi:
         self._consensus: Final = backend.consensus
         self._cluster_id: Final = ("x-etcd-cluster-id", f"{backend.cluster_id:x}")
         self._position = (-1, -1, -1)
+        """The store's index, the commit index and the term for which `_headers` is cached."""
         self._headers: Headers = ()
 
     def serve(self, request: HttpRequest, path: bytes) -> Reply:
@@ -120,6 +121,7 @@ class _Call:
     ) -> None:
         self._api: Final = api
         self._method: Final = "QGET" if method == "GET" and parameters.quorum else method
+        """The HTTP method, or QGET for a quorum read."""
         self._reads: Final = method in ("GET", "HEAD")
         self._written: Final = written
         self._parameters: Final = parameters
@@ -148,7 +150,8 @@ class _Call:
             except V2Error as error:
                 return self._failure(error)
             return self._success(event)
-        pending = self._pending = PendingResponse()
+        pending = PendingResponse()
+        self._pending = pending
         if self._reads:
             api.store.quorum_get(self._written, parameters.recursive, self._done)
         else:
@@ -167,6 +170,8 @@ class _Call:
 
     def _write(self) -> None:
         parameters = self._parameters
+        auth_enabled = self._api.machine.auth.enabled
+        may_expire_children = not auth_enabled or self._caller.may_write_tree(self._path)
         write = Write(
             self._method,
             self._written,
@@ -178,8 +183,7 @@ class _Call:
             prev_exist=parameters.prev_exist,
             prev_value=parameters.prev_value,
             prev_index=parameters.prev_index,
-            may_expire_children=not self._api.machine.auth.enabled
-            or self._caller.may_write_tree(self._path),
+            may_expire_children=may_expire_children,
         )
         self._attempts += 1
         self._api.store.write(write, self._caller.proposer(), self._done)
@@ -188,6 +192,7 @@ class _Call:
         pending = self._pending
         assert pending is not None
         auth_changed = isinstance(outcome, EtcdError) and outcome.error_code in _AUTH_CHANGED
+        # A quorum read is checked again after its wait. So is a write that is to be retried.
         if (self._reads or auth_changed) and not self._permitted():
             pending.resolve(self._failure(_unauthorized()))
         elif auth_changed and self._attempts < _MAX_ATTEMPTS:
@@ -218,6 +223,7 @@ class _Call:
         caller = self._caller
         node = event.node
         if self._reads:
+            # A directory shows its children, and a key shows itself.
             shown = node.nodes or ([] if node.dir else [node])
             allowed = caller.may_read_tree(self._path) or all(caller.may_read(n.key) for n in shown)
             return event if allowed else None

@@ -36,8 +36,10 @@ class Parameters:
             raise V2Error(Code.PREV_VALUE_REQUIRED, '"prevValue" cannot be empty')
         self.no_value_on_success: Final = _flag(form, b"noValueOnSuccess")
         self.ttl: Final = _number(form, b"ttl", Code.TTL_NAN) if form.get(b"ttl") else None
-        self.prev_exist: Final = _flag(form, b"prevExist", "") if b"prevExist" in form else None
-        self.refresh: Final = _flag(form, b"refresh", "")
+        self.prev_exist: Final = (
+            _flag(form, b"prevExist", quote="") if b"prevExist" in form else None
+        )
+        self.refresh: Final = _flag(form, b"refresh", quote="")
         self.value: Final = form.get(b"value", b"")
         if self.refresh and self.value:
             raise V2Error(Code.REFRESH_VALUE, "A value was provided on a refresh")
@@ -71,6 +73,7 @@ def _number(form: Form, name: bytes, code: Code) -> int:
 
 
 def _flag(form: Form, name: bytes, quote: str = '"') -> bool:
+    """Return a boolean parameter. `quote` surrounds its name in the error message."""
     text = form.get(name)
     if text is None:
         return False

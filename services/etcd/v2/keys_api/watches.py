@@ -86,7 +86,7 @@ class _Watch:
         self._changed = asyncio.Event()
         # A long poll also subscribes as a stream, because the caller may not see every event.
         self.subscription = store.watch(
-            self._path, self._recursive, parameters.wait_index, True, self._deliver
+            self._path, self._recursive, parameters.wait_index, stream=True, deliver=self._deliver
         )
 
     def interrupt(self) -> None:
@@ -115,6 +115,7 @@ class _Watch:
         return documents
 
     def _deliver(self, event: Event | V2Error) -> bool:
+        """Queue an event if the caller may see it. Return whether the queue has room for more."""
         caller = self._caller
         if isinstance(event, V2Error) or not caller.may_get(
             self._written, self._path, self._recursive

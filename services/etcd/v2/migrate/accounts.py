@@ -48,29 +48,32 @@ class Accounts:
 
 def accounts_of(tree: Tree) -> Accounts:
     """Return the users and roles of a store. Raises MigrationError."""
-    found = Accounts()
+    accounts = Accounts()
     try:
         for node in tree.children(b"2", b"roles").values():
             role = json.loads(node.value)
-            found.roles[role["role"]] = _permissions(role["permissions"]["kv"])
+            accounts.roles[role["role"]] = _permissions(role["permissions"]["kv"])
             if role["role"] != _ROOT:
-                found.warnings += _narrowed(tree, role["role"], role["permissions"]["kv"])
-        found.roles.pop(_ROOT, None)
-        if was_enabled(tree):  # `auth enable` would create a missing guest with access to all keys.
-            found.roles.setdefault(_GUEST, frozenset())
+                accounts.warnings += _narrowed(tree, role["role"], role["permissions"]["kv"])
+        accounts.roles.pop(_ROOT, None)
+        if was_enabled(tree):
+            # `auth enable` would create a missing guest with access to all keys.
+            accounts.roles.setdefault(_GUEST, frozenset())
         for node in tree.children(b"2", b"users").values():
             user = json.loads(node.value)
             name = user["user"]
             roles = set(user.get("roles") or ())
-            if unknown := roles - {*found.roles, _ROOT}:
+            if unknown := roles - {*accounts.roles, _ROOT}:
                 text = ", ".join(sorted(unknown))
-                found.warnings.append(f"user {name} loses roles that do not exist: {text}")
-            roles = (roles - unknown) | ({name} & {_ROOT})
-            found.users[name] = User(user.get("password", ""), frozenset(roles))
+                accounts.warnings.append(f"user {name} loses roles that do not exist: {text}")
+            roles -= unknown
+            if name == _ROOT:
+                roles.add(_ROOT)
+            accounts.users[name] = User(user.get("password", ""), frozenset(roles))
     except MALFORMED as error:
         message = f"a user or role of the source is malformed: {error!r}"
         raise MigrationError(message, "leave out users and roles with --keys-only") from None
-    return found
+    return accounts
 
 
 def was_enabled(tree: Tree) -> bool:
@@ -84,20 +87,21 @@ def _narrowed(tree: Tree, role: str, patterns: dict[str, list[str] | None]) -> I
     readable = [pattern for pattern in patterns.get("read") or () if pattern]
     for access in ("read", "write"):
         for pattern in filter(None, patterns.get(access) or ()):
-            less = f"role {role} will allow less with the {access} pattern {pattern}"
+            prefix = f"role {role} will allow less with the {access} pattern {pattern}"
             node = tree.find((b"1", *split(pattern.encode())))
+            is_directory = node is not None and node.children is not None
             if "*" in pattern[:-1]:
-                yield f"{less}, because only a final * is special"
-            elif not pattern.endswith("*") and node is not None and node.children is not None:
-                loss = "list" if access == "read" else "add in-order keys to"
+                yield f"{prefix}, because only a final * is special"
+            elif not pattern.endswith("*") and is_directory:
+                lost_ability = "list" if access == "read" else "add in-order keys to"
                 children = f"{pattern.rstrip('/')}/*"
                 if not _includes(patterns.get(access) or [], children):
                     yield (
-                        f"{less}, which is a directory: to {loss} it, run "
+                        f"{prefix}, which is a directory: to {lost_ability} it, run "
                         f"etcdctl role grant {role} --path '{children}' --{access}"
                     )
             elif access == "write" and not _includes(readable, pattern):
-                yield f"{less}: prevValue and prevIndex need read permission too"
+                yield f"{prefix}: prevValue and prevIndex need read permission too"
 
 
 def _includes(patterns: list[str], wanted: str) -> bool:
@@ -136,7 +140,8 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
             todo.different.append(name)
     for name, user in wanted.users.items():
         if name not in users or _marker("user", name) in unfinished:
-            todo.users[name] = User(user.password, user.roles & {*roles, *todo.roles, _ROOT})
+            available_roles = {*roles, *todo.roles, _ROOT}
+            todo.users[name] = User(user.password, user.roles & available_roles)
         else:
             todo.warnings.append(f"user {name} exists, and keeps its password and roles")
     todo.warnings += await _changed_rights(etcd, todo, roles)
@@ -183,6 +188,7 @@ async def _rights(etcd: Client, todo: Accounts, user: User) -> str:
 def _beyond(permissions: Collection[Permission], others: Collection[Permission]) -> str:
     """Describe what `permissions` allow and `others` do not, as in `read /a* and write /b`."""
     parts = []
+    # A permission allows reading unless its type is WRITE, and writing unless its type is READ.
     for access, opposite in (("read", PermissionType.WRITE), ("write", PermissionType.READ)):
         allowed = KeySet(interval(p.key, p.range_end) for p in others if p.type != opposite)
         patterns = sorted(
@@ -212,7 +218,7 @@ async def write(etcd: Client, todo: Accounts) -> None:
         await _finish(etcd, "role", name, set(await etcd.auth.permissions(name)) == permissions)
     for name, user in todo.users.items():
         await etcd.kv.put(_marker("user", name), b"")
-        if name not in users:
+        if name not in users:  # The random password is replaced below.
             await etcd.auth.add_user(name, secrets.token_hex() if user.password else None)
         if user.password:  # Only this request accepts a password that is already hashed.
             hashed = base64.b64encode(user.password.encode()).decode()

@@ -37,18 +37,18 @@ def import_store(
 ) -> None:
     """Import an upstream v2 store into the cluster of `config`. Raises MigrationError."""
     print(f"reading {source}", file=sys.stderr, flush=True)
-    found = read(source, wal_dir, time.time_ns())
-    everything = keys.items_of(found.tree)
+    contents = read(source, wal_dir, time.time_ns())
+    everything = keys.items_of(contents.tree)
     now = time.time_ns()
     items = [item for item in everything if not item.has_expired(now)]
-    wanted = Accounts() if keys_only else accounts.accounts_of(found.tree)
-    _warn([*found.warnings, *_unpadded(items)])
+    wanted_accounts = Accounts() if keys_only else accounts.accounts_of(contents.tree)
+    _warn([*contents.warnings, *_unpadded(items)])
     print(f"found {_count(everything)}; {len(everything) - len(items)} have expired", flush=True)
 
     async def run() -> None:
         async with Client(config) as etcd:
-            await _import(etcd, items, wanted, overwrite=overwrite, dry_run=dry_run)
-            if accounts.was_enabled(found.tree):
+            await _import(etcd, items, wanted_accounts, overwrite=overwrite, dry_run=dry_run)
+            if accounts.was_enabled(contents.tree):
                 _warn(await _access_warnings(etcd, keys_only))
 
     try:
@@ -80,25 +80,30 @@ async def _import(
     await target.check_shared_store(etcd)
     stored = await keys.read(etcd, items)
     plan = keys.compare(items, stored)
-    todo = await accounts.compare(etcd, wanted)
-    _warn(todo.warnings)
-    _refuse_conflicts(plan, todo, overwrite)
+    accounts_todo = await accounts.compare(etcd, wanted)
+    _warn(accounts_todo.warnings)
+    _refuse_conflicts(plan, accounts_todo, overwrite)
     changes = [*plan.missing, *plan.different]
     await target.check_sizes(etcd, changes)
     print(
-        f"{'would write' if dry_run else 'writing'} {_count(changes)}, {len(todo.users)} users and "
-        f"{len(todo.roles)} roles; {len(plan.present)} are present already, and "
-        f"{len(plan.different)} are replaced",
+        f"{'would write' if dry_run else 'writing'} {_count(changes)}, "
+        f"{len(accounts_todo.users)} users and {len(accounts_todo.roles)} roles; "
+        f"{len(plan.present)} are present already, and {len(plan.different)} are replaced",
         flush=True,
     )
     if dry_run:
         return
     await keys.reserve_in_order_names(etcd, items)
     await keys.write(etcd, changes, stored, _Progress(len(changes)).advance)
-    await accounts.write(etcd, todo)
+    await accounts.write(etcd, accounts_todo)
     stored = await keys.read(etcd, items)
-    again = keys.compare(plan.present, stored)
-    wrong = [*keys.unverified(changes, stored), *again.missing, *again.different, *again.blocked]
+    rechecked = keys.compare(plan.present, stored)
+    wrong = [
+        *keys.unverified(changes, stored),
+        *rechecked.missing,
+        *rechecked.different,
+        *rechecked.blocked,
+    ]
     soon = time.time_ns() + _CLOCK_SKEW_NS
     if paths := [item.path for item in wrong if not item.has_expired(soon)]:
         raise MigrationError(
@@ -130,7 +135,9 @@ def _refuse_conflicts(plan: Plan, todo: Accounts, overwrite: bool) -> None:
 
 def _unpadded(items: Iterable[Item]) -> Iterable[str]:
     """Warn about the in-order keys of early versions, whose names have no leading zeros."""
-    parents = {i.path.rpartition(b"/")[0] or b"/" for i in items if i.name == b"%d" % i.created}
+    # Such a key is named after the index at which it was created.
+    unpadded = (item for item in items if item.name == b"%d" % item.created)
+    parents = {item.path.rpartition(b"/")[0] or b"/" for item in unpadded}
     if parents:
         yield f"new in-order keys will sort before the shorter names in {listed(parents)}"
 

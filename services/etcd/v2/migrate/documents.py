@@ -25,7 +25,8 @@ def from_store(document: Any) -> Tree:
     """Read the store as upstream saves it in a snapshot."""
     root = _stored_node(document["Root"])
     index = int(document["CurrentIndex"])
-    if {b"0", b"1"} <= set(root.children or ()) <= {b"0", b"1", b"2"}:
+    top_names = set(root.children or ())
+    if top_names in ({b"0", b"1"}, {b"0", b"1", b"2"}):  # the layout that `Tree` describes
         return Tree(root, index)
     # etcd 0.4 has its keys at the root, together with its own membership.
     tree = Tree(Node(children={b"1": root}), index)
@@ -49,14 +50,17 @@ def from_listing(top: Any, now: int) -> Tree:
     pending = [top]
     while pending:
         node = pending.pop()
-        parts = (b"1", *split(_bytes(node.get("key", "") if node is top else node["key"])))
+        key = node.get("key", "") if node is top else node["key"]
+        parts = (b"1", *split(_bytes(key)))
         value = None if node.get("dir") else _bytes(node.get("value", ""))
         if node.get("expiration"):
             expiration = _nanoseconds(node["expiration"])
         else:
             expiration = now + int(node["ttl"]) * 10**9 if node.get("ttl") else 0
-        tree.index = int(node.get("createdIndex", 1)) - 1
-        if not tree.create(parts, value, expiration) and (node is not top or value is not None):
+        tree.index = int(node.get("createdIndex", 1)) - 1  # `create` uses the next index
+        created = tree.create(parts, value, expiration)
+        is_top_directory = node is top and value is None  # it may be the root, which exists
+        if not created and not is_top_directory:
             raise ValueError(f"{node.get('key')} is listed twice, or is below a key")
         pending += node.get("nodes") or ()
     return tree
@@ -71,7 +75,8 @@ def _stored_node(stored: Any) -> Node:
 
 
 def _name(text: str) -> bytes:
-    if split(name := _bytes(text)) != (name,):
+    name = _bytes(text)
+    if split(name) != (name,):
         raise ValueError(f"{text!r} is not the name of a key")
     return name
 
@@ -87,5 +92,6 @@ def _nanoseconds(text: str) -> int:
         raise ValueError(f"{text!r} is not a time")
     if text < "1970":
         return 0
-    seconds = int(datetime.fromisoformat(match[1] + match[3]).timestamp())
-    return seconds * 10**9 + int((match[2] or "").ljust(9, "0"))
+    date_and_time, fraction, zone = match.groups()
+    seconds = int(datetime.fromisoformat(date_and_time + zone).timestamp())
+    return seconds * 10**9 + int((fraction or "").ljust(9, "0"))

@@ -67,10 +67,14 @@ class Stored:
     def expires(self, item: Item) -> bool:
         """Return whether the cluster's node in the place of an item has a TTL."""
         pair = self.pairs.get(item.metadata_key)
-        key = self.pairs.get(item.path)
-        if pair is None or (key is not None and pair.mod_revision < key.mod_revision):
+        if pair is None:
             return False
-        metadata = layout.read_metadata(first_version(pair.key, varint(1), pair.value, 0))
+        key = self.pairs.get(item.path)
+        if key is not None and pair.mod_revision < key.mod_revision:
+            return False  # the metadata belongs to an earlier version of the key
+        # `read_metadata` takes a record of the store, so wrap the pair in one.
+        record = first_version(pair.key, varint(1), pair.value, lease=0)
+        metadata = layout.read_metadata(record)
         return metadata is not None and metadata.expiration != 0
 
 
@@ -93,7 +97,8 @@ def items_of(tree: Tree) -> list[Item]:
         path = b"/" + b"/".join(parts)
         deadline = node.expiration
         expiring_parent = b""
-        if (parent := items.get(path.rpartition(b"/")[0])) and parent.deadline:
+        parent = items.get(path.rpartition(b"/")[0])
+        if parent is not None and parent.deadline:
             deadline = min(deadline or parent.deadline, parent.deadline)
             expiring_parent = parent.path if parent.expiration else parent.expiring_parent
         value = node.value if node.children is None else None
@@ -105,16 +110,18 @@ def compare(items: Iterable[Item], stored: Stored) -> Plan:
     """Sort the items by what the cluster has in their place."""
     plan = Plan()
     for item in items:
-        key = stored.pairs.get(item.path)
-        is_directory = item.path in stored.directories
+        stored_key = stored.pairs.get(item.path)
+        stored_is_directory = item.path in stored.directories
         same_lifetime = stored.expires(item) == bool(item.expiration)
-        if item.value is not None and key:
-            group = plan.present if key.value == item.value and same_lifetime else plan.different
+        if item.value is not None and stored_key:
+            group = (
+                plan.present if stored_key.value == item.value and same_lifetime else plan.different
+            )
         elif item.value is not None:
-            group = plan.blocked if is_directory else plan.missing
-        elif key:
+            group = plan.blocked if stored_is_directory else plan.missing
+        elif stored_key:
             group = plan.blocked
-        elif is_directory and not same_lifetime:
+        elif stored_is_directory and not same_lifetime:
             group = plan.different
         else:
             group = plan.present if item.metadata_key in stored.pairs else plan.missing
@@ -148,8 +155,9 @@ async def read(etcd: Client, items: Sequence[Item]) -> Stored:
                     stored.pairs[pair.key] = pair
                 if prefix == layout.DIRS:
                     stored.directories.add(path)
-                while prefix != layout.KEYS and (path := path.rpartition(b"/")[0]):
-                    stored.directories.add(path)
+                if prefix != layout.KEYS:
+                    while path := path.rpartition(b"/")[0]:  # each directory above it
+                        stored.directories.add(path)
     return stored
 
 
@@ -194,8 +202,9 @@ def _is_expiring_directory(item: Item) -> bool:
 async def _write_one(etcd: Client, item: Item, stored: Stored) -> None:
     """Write an item, unless its key has changed since it was read. Verification finds that out."""
     puts = item.puts()
-    seen = stored.pairs.get(puts[0][0])
-    txn = Txn().when(Compare.mod_revision(puts[0][0]).equals(seen.mod_revision if seen else 0))
+    identifying_key, _ = puts[0]
+    seen = stored.pairs.get(identifying_key)
+    txn = Txn().when(Compare.mod_revision(identifying_key).equals(seen.mod_revision if seen else 0))
     if item.expiring_parent:  # Without this, the item would outlive a directory that just expired.
         txn = txn.when(Compare.version(layout.DIRS + item.expiring_parent).greater(0))
     try:

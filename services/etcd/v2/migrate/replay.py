@@ -18,6 +18,11 @@ MEMBERS = (b"0", b"members")
 _REMOVED = (b"0", b"removed_members")
 _RAFT_ATTRIBUTES = b"raftAttributes"
 _METHODS = (b"GET", b"QGET", b"PUT", b"POST", b"DELETE", b"SYNC")
+
+# The field numbers of `ConfChange`, and two values of its type.
+_TYPE_FIELD = 2
+_NODE_FIELD = 3
+_CONTEXT_FIELD = 4
 _REMOVE_NODE = 1
 _UPDATE_NODE = 2
 
@@ -53,7 +58,10 @@ def decode(entry: Entry) -> Request | None:
 
     Field 2 is the method of a bare request, or the request itself inside an `InternalRaftRequest`.
     """
-    if entry.is_conf_change or not (message := Message(entry.data)).has(2):
+    if entry.is_conf_change:
+        return None
+    message = Message(entry.data)
+    if not message.has(2):
         return None
     if message.data(2) not in _METHODS:
         message = Message(message.data(2))
@@ -111,7 +119,8 @@ def _put(tree: Tree, request: Request) -> None:
         tree.create(parts, None if request.is_dir else request.value, request.expiration)
     elif request.prev_exist or request.prev_index or request.prev_value:
         is_directory = old is not None and old.children is not None
-        if _comparison_holds(tree, request) and not (is_directory and _is_3_5(tree)):
+        always_fails = is_directory and _is_3_5(tree)
+        if _comparison_holds(tree, request) and not always_fails:
             tree.update(parts, value, request.expiration)
     elif parts[:2] == MEMBERS and tree.find(parts[:3]) is None:
         return  # A member published its attributes after it was removed.
@@ -127,12 +136,12 @@ def _is_3_5(tree: Tree) -> bool:
 
 def _change_members(tree: Tree, change: Message) -> None:
     """Apply a `ConfChange`, unless upstream would have rejected it."""
-    kind = change.number(2)
-    name = b"%x" % change.number(3)
+    kind = change.number(_TYPE_FIELD)
+    name = b"%x" % change.number(_NODE_FIELD)
     members = {
-        each: _object(node.value)
-        for each in tree.children(*MEMBERS)
-        if (node := tree.find((*MEMBERS, each, _RAFT_ATTRIBUTES)))
+        member_id: _object(node.value)
+        for member_id in tree.children(*MEMBERS)
+        if (node := tree.find((*MEMBERS, member_id, _RAFT_ATTRIBUTES)))
     }
     if name in tree.children(*_REMOVED):
         return
@@ -140,20 +149,25 @@ def _change_members(tree: Tree, change: Message) -> None:
         if tree.delete((*MEMBERS, name), recursive=True):
             tree.create((*_REMOVED, name), b"")
         return
-    wanted = _object(change.data(4))
+    context = change.data(_CONTEXT_FIELD)  # the member, as JSON
+    wanted = _object(context)
     path = (*MEMBERS, name, _RAFT_ATTRIBUTES)
     if wanted.get("isPromote"):
         if members.get(name, {}).get("isLearner"):
             tree.update(path, json.dumps({**members[name], "isLearner": False}).encode())
         return
-    others = [member for each, member in members.items() if each != name]
-    taken = [url for member in others for url in member.get("peerURLs") or ()]
-    if any(url in taken for url in wanted.get("peerURLs") or ()):
+    others = [member for member_id, member in members.items() if member_id != name]
+    taken_urls = [url for member in others for url in member.get("peerURLs") or ()]
+    if any(url in taken_urls for url in wanted.get("peerURLs") or ()):
         return
     if kind == _UPDATE_NODE:
-        tree.update(path, change.data(4))
-    elif not (wanted.get("isLearner") and any(member.get("isLearner") for member in others)):
-        tree.create(path, change.data(4))
+        tree.update(path, context)
+        return
+    is_second_learner = wanted.get("isLearner") and any(
+        member.get("isLearner") for member in others
+    )
+    if not is_second_learner:
+        tree.create(path, context)
 
 
 def _object(text: bytes) -> dict[str, Any]:

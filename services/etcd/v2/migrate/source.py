@@ -54,18 +54,18 @@ def listed(paths: Iterable[bytes]) -> str:
     """Return the first few of some paths or names, for a message."""
     texts = [path.decode(errors="backslashreplace") for path in sorted(paths)]
     shown = ", ".join(text if text.isprintable() else ascii(text) for text in texts[:_MAX_LISTED])
-    return shown + (f" and {len(texts) - _MAX_LISTED} more" if texts[_MAX_LISTED:] else "")
+    return shown + (f" and {len(texts) - _MAX_LISTED} more" if len(texts) > _MAX_LISTED else "")
 
 
 def _read_file(path: Path, data: bytes, now: int) -> Source:
     stale = "a snapshot lacks the writes that followed it; to get those"
     if documents.SNAPSHOT_0_4.match(data):
         return Source(documents.from_snapshot_0_4(data), [f"{stale}, export the keys: {_EXPORT}"])
-    if data.startswith(b"\x08"):
+    if data.startswith(b"\x08"):  # a .snap file, which starts with the tag of its checksum
         tree = documents.from_store(json.loads(wal.decode_snapshot(data).store))
         return Source(tree, [f"{stale}, import the data directory"])
     with suppress(CorruptError):
-        BoltReader(data)
+        BoltReader(data)  # raises unless this is a database
         message = f"{path} is a v3 snapshot, which has no v2 keys"
         raise MigrationError(message, "restore it", command=f"{_RESTORE} {path}")
     document = json.loads(data)
@@ -127,26 +127,29 @@ def _load_snapshot(directory: Path, source: Source) -> int:
 
 
 def _replay(log: wal.Log, source: Source, is_shifted: bool) -> None:
+    """Apply the log to the source's tree.
+
+    `is_shifted` means that the log lacks the membership changes, and so the indexes that they used.
+    """
     tree = source.tree
     if is_shifted:
         tree.index = tree.index or _FOUNDING_INDEXES
-    requests = (replay.apply(tree, entry) for entry in log.entries[: log.committed])
-    uncertain = {
-        b"/" + b"/".join(request.parts[1:])
-        for request in requests
-        if is_shifted and request and request.depends_on_index
-    }
+    uncertain: set[bytes] = set()
+    for entry in log.entries[: log.committed]:
+        request = replay.apply(tree, entry)
+        if is_shifted and request is not None and request.depends_on_index:
+            uncertain.add(b"/" + b"/".join(request.parts[1:]))
     if uncertain:
         source.warnings.append(
             "this backup loses count of the index if the cluster had several members or "
             "was restarted, which changes the results of in-order and prevIndex requests: check "
             f"{listed(uncertain)}, or import the data directory"
         )
-    rest = log.entries[log.committed :]
+    uncommitted = log.entries[log.committed :]
     if len(tree.children(*replay.MEMBERS)) == 1:  # A sole member commits whatever it has logged.
-        for entry in rest:
+        for entry in uncommitted:
             replay.apply(tree, entry)
-    elif paths := {r.parts for r in map(replay.decode, rest) if r and r.writes_keys}:
+    elif paths := {r.parts for r in map(replay.decode, uncommitted) if r and r.writes_keys}:
         source.warnings.append(
             "the last requests in the WAL are not known to be committed, and were left out: "
             f"{listed(b'/' + b'/'.join(parts[1:]) for parts in paths)}; to be sure of them, stop "

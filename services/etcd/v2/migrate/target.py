@@ -56,13 +56,14 @@ async def check_sizes(etcd: Client, items: Sequence[Item]) -> None:
 
 def _request_size(item: Item) -> int:
     puts = item.puts()
-    guards = len(puts[0][0]) + len(item.expiring_parent)
-    return sum(len(key) + len(value) for key, value in puts) + guards + _FRAMING_BYTES
+    identifying_key, _ = puts[0]
+    compared_keys = len(identifying_key) + len(item.expiring_parent)
+    return sum(len(key) + len(value) for key, value in puts) + compared_keys + _FRAMING_BYTES
 
 
 async def _fits(etcd: Client, item: Item) -> bool:
     """Send a write of the item's size, whose condition is never true."""
-    size = max(0, _request_size(item) - 3 * len(item.path))
+    size = max(0, _request_size(item) - 3 * len(item.path))  # the probe has the path three times
     never = Compare.version(item.path).less(0)
     padding = Compare.value(item.path).equals(bytes(size))
     try:

@@ -86,13 +86,17 @@ class Tree:
         index = self.index + 1
         siblings = self.children()
         for name in parts[:-1]:
-            below = siblings.setdefault(name, Node(b"", {}, index, index)).children
-            if below is None:
+            children = siblings.setdefault(
+                name, Node(children={}, created=index, modified=index)
+            ).children
+            if children is None:
                 return False
-            siblings = below
+            siblings = children
         old = siblings.get(parts[-1])
-        if old is not None and not (replace and old.children is None):
-            return False
+        if old is not None:
+            may_replace = replace and old.children is None  # a directory is never replaced
+            if not may_replace:
+                return False
         expiration = expiration if expiration >= _MIN_EXPIRATION else 0
         node = Node(value or b"", {} if value is None else None, index, index, expiration)
         siblings[parts[-1]] = node
@@ -118,8 +122,10 @@ class Tree:
         node = self.find(parts)
         if node is None or parts in _READ_ONLY:
             return False
-        if node.children is not None and not (recursive or (directory and not node.children)):
-            return False
+        if node.children is not None:
+            may_delete = recursive or (directory and not node.children)
+            if not may_delete:
+                return False
         del self.children(*parts[:-1])[parts[-1]]
         self.index += 1
         return True

@@ -2,6 +2,15 @@
 
 A WAL segment is a sequence of frames: a 64-bit length, a record, and padding whose size is in the
 length's top byte. A record has a type, data, and the CRC-32C of the data of all records so far.
+
+These protobuf fields are read:
+
+    record             type 1, CRC 2, data 3
+    entry              type 1 (0 is a normal entry), index 3, data 4
+    hard state         commit index 3
+    snapshot file      CRC 1, snapshot 2
+    snapshot           the store 1, metadata 2
+    snapshot metadata  index 2
 """
 
 from __future__ import annotations
@@ -67,10 +76,12 @@ class Log:
 def decode_snapshot(data: bytes) -> Snapshot:
     """Decode a `.snap` file. Raises ValueError."""
     file = Message(data)
-    if not file.data(2) or crc32c(file.data(2)) != file.number(1):
+    content = file.data(2)
+    if not content or crc32c(content) != file.number(1):
         raise ValueError("checksum mismatch")
-    snapshot = Message(file.data(2))
-    return Snapshot(Message(snapshot.data(2)).number(2), snapshot.data(1))
+    snapshot = Message(content)
+    metadata = Message(snapshot.data(2))
+    return Snapshot(applied=metadata.number(2), store=snapshot.data(1))
 
 
 def read_log(directory: Path, after: int) -> Log:
@@ -84,22 +95,26 @@ def read_log(directory: Path, after: int) -> Log:
         for kind, data in _records([segment.path for segment in segments], log):
             if kind == _STATE:
                 commit = Message(data).number(3)
-                states = states + 1
+                states += 1
             elif kind == _ENTRY:
                 entry = Message(data)
-                position = entry.number(3) - after - 1
+                index = entry.number(3)
+                position = index - after - 1
                 if position > len(log.entries):
                     raise _missing(directory, after + len(log.entries) + 1)
                 # A new leader's entry replaces the one at its index, and all that follow.
                 del log.entries[max(position, 0) :]
                 if position >= 0:
-                    log.entries.append(Entry(entry.number(1) != 0, entry.data(4)))
+                    log.entries.append(
+                        Entry(is_conf_change=entry.number(1) != 0, data=entry.data(4))
+                    )
     except ValueError as error:
         raise MigrationError(f"{directory} is corrupt: {error}", OTHER_MEMBER) from None
     log.committed = max(commit - after, 0)
     if log.committed > len(log.entries):
         raise _missing(directory, after + len(log.entries) + 1)
-    log.is_backup = segments[0].sequence == 0 and states <= 1 and kind == _SNAPSHOT
+    ends_with_snapshot = kind == _SNAPSHOT
+    log.is_backup = segments[0].sequence == 0 and states <= 1 and ends_with_snapshot
     return log
 
 
@@ -110,16 +125,18 @@ def _missing(directory: Path, index: int) -> MigrationError:
 def _segments(directory: Path, after: int) -> list[_Segment]:
     """Return the segments from the one that holds the index `after`."""
     matches = (_SEGMENT_NAME.fullmatch(path.name) for path in directory.iterdir())
-    found = sorted(_Segment(int(m[1], 16), int(m[2], 16), directory / m[0]) for m in matches if m)
-    if not found:
+    segments = sorted(
+        _Segment(int(m[1], 16), int(m[2], 16), directory / m[0]) for m in matches if m
+    )
+    if not segments:
         raise MigrationError(f"{directory} has no WAL files", "name the WAL with --wal-dir")
-    starts = [at for at, segment in enumerate(found) if segment.first_index <= after + 1]
+    starts = [at for at, segment in enumerate(segments) if segment.first_index <= after + 1]
     if not starts:
         raise _missing(directory, after + 1)
-    needed = found[starts[-1] :]
-    for one, following in pairwise(needed):
-        if following.sequence != one.sequence + 1:
-            message = f"{directory} is incomplete: the file after {one.path.name} is missing"
+    needed = segments[starts[-1] :]
+    for previous, following in pairwise(needed):
+        if following.sequence != previous.sequence + 1:
+            message = f"{directory} is incomplete: the file after {previous.path.name} is missing"
             raise MigrationError(message, OTHER_MEMBER)
     return needed
 
@@ -131,14 +148,17 @@ def _records(paths: list[Path], log: Log) -> Iterator[tuple[int, bytes]]:
         data = path.read_bytes()
         at = 0
         while header := int.from_bytes(data[at : at + 8], "little"):
-            size = header & (1 << 56) - 1
-            end = at + 8 + size + (header >> 56 & 7 if header >> 63 else 0)
+            size = header & ((1 << 56) - 1)
+            is_padded = header >> 63
+            padding = (header >> 56) & 7 if is_padded else 0
+            start = at + 8
+            end = start + size + padding
             try:
                 if end > len(data):
                     raise ValueError("the record passes the end of the file")
-                kind, payload, crc = _decode_record(data[at + 8 : at + 8 + size], crc)
+                kind, payload, crc = _decode_record(data[start : start + size], crc)
             except ValueError as error:
-                if path == paths[-1] and size <= _MAX_RECORD and _is_torn(data, at + 8, end):
+                if path == paths[-1] and size <= _MAX_RECORD and _is_torn(data, start, end):
                     break
                 message = f"{path} is corrupt at offset {at}: {error}"
                 raise MigrationError(message, OTHER_MEMBER) from None
@@ -168,5 +188,6 @@ def _is_torn(data: bytes, start: int, end: int) -> bool:
     """Return whether a record was written only in part. A sector that was not written is zero."""
     if end > len(data):
         return True
-    bounds = (start, *range(start - start % _SECTOR + _SECTOR, end, _SECTOR), end)
+    next_sector = start - start % _SECTOR + _SECTOR
+    bounds = (start, *range(next_sector, end, _SECTOR), end)
     return any(not any(data[low:high]) for low, high in pairwise(bounds))
