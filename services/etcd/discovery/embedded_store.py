@@ -43,8 +43,9 @@ class EmbeddedStore:
     async def send(self, method: str, target: str, waits: bool) -> HttpResponse:
         if method == "PUT" and self.node.machine.store.size > MAX_BYTES:
             raise StoreError("the store is full", "lower --token-ttl or --max-tokens")
+        # Call the member's v2 handler directly, with an empty body that is already complete.
         body = Body(0, asyncio.get_running_loop().create_future, lambda size: None)
-        body.feed(b"", True)
+        body.feed(b"", ended=True)
         request = HttpRequest(method, target, (), body, Peer(""), "1.1")
         return await call_handler(self._api.handle, request)
 

@@ -36,7 +36,9 @@ def is_confined(key: bytes, range_end: bytes) -> bool:
     prefix = _PREFIX.match(key)
     if prefix is None:
         return False
-    return range_end in (b"", prefix[0][:-1] + b"0") or range_end.startswith(prefix[0])
+    directory = prefix[0]
+    directory_end = directory.removesuffix(b"/") + b"0"  # "0" is the character after "/".
+    return range_end in (b"", directory_end) or range_end.startswith(directory)
 
 
 class GrpcApi:
@@ -71,9 +73,10 @@ class GrpcApi:
         key = _MEMBER_KEY.fullmatch(request.key.decode("latin-1"))
         if key is None or request.lease or request.ignore_value:
             raise _denied()
-        value = {"value": request.value.decode("latin-1")}
+        token, entry = key.groups()
+        parameters = {"value": request.value.decode("latin-1")}
         try:
-            response = await asyncio.shield(self._registry.write(key[1], key[2], value))
+            response = await asyncio.shield(self._registry.write(token, entry, parameters))
         except HttpError as error:
             status = Status.RESOURCE_EXHAUSTED if error.status == 429 else Status.INVALID_ARGUMENT
             raise GrpcError(status, error.message) from error

@@ -19,6 +19,7 @@ from services.lib.transport.http import HttpRequest, HttpResponse, Reply, shield
 log = logging.getLogger("strake.etcd.discovery")
 
 _TOKEN_PATH = re.compile(rf"/({TOKEN})(?:/|/(_config|_config/size)|/({ENTRY}))?")
+"""Its groups are the token, a key of the token's configuration, and a member's entry."""
 _METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE")
 _DEFAULT_SIZE = 3
 _NO_STORE = ("cache-control", "no-store")
@@ -118,13 +119,19 @@ class HttpApi:
         path = _TOKEN_PATH.fullmatch(request.path)
         assert path is not None
         token, setting, entry = path.groups("")
-        allowed = ("GET",) if setting else ("GET", "PUT", "DELETE") if entry else ("GET", "PUT")
+        allowed: tuple[str, ...]
+        if setting:
+            allowed = ("GET",)
+        elif entry:
+            allowed = ("GET", "PUT", "DELETE")
+        else:
+            allowed = ("GET", "PUT")
         if request.method not in allowed:
             return method_not_allowed(*allowed)
         parameters = await _parameters(request)
         if request.method == "GET":
             return await self._registry.read(token, setting or entry, parameters)
-        if not entry:
+        if not entry:  # A PUT to the token's directory gets the v2 API's error.
             error = {"errorCode": 102, "message": "Not a file", "cause": f"{ROOT}/{token}"}
             return json_response(403, {**error, "index": 0})
         if request.method == "PUT":

@@ -63,11 +63,13 @@ class Registry:
         self._store = store
         self._token_ttl = token_ttl
         self._max_tokens = max_tokens
-        self._tokens, self._counted_at = max_tokens, -math.inf
-        """An upper bound of the number of tokens, and when they were last counted."""
+        self._tokens = max_tokens
+        """An upper bound of the number of tokens. It starts at the limit, to force a count."""
+        self._counted_at = -math.inf
         self._counting = asyncio.Lock()
         self._creating = 0
         self._writing: Counter[str] = Counter()
+        """The number of writes in flight, by token."""
 
     async def create(self, size: int) -> str:
         """Create a token for a cluster of `size` members."""
@@ -93,21 +95,21 @@ class Registry:
         parameters = _only(_READ, parameters)
         if parameters.get("wait", "").lower() not in ("1", "t", "true"):
             return await self._send("GET", f"{token}/{key}", {**parameters, "quorum": "true"})
-        size = await self._size(token)
-        if size.status != 200:
-            return size
+        size_response = await self._size(token)  # Only a token that exists can be watched.
+        if size_response.status != 200:
+            return size_response
         return await self._send("GET", f"{token}/{key}", parameters, waits=True)
 
     async def write(self, token: str, entry: str, parameters: Parameters) -> HttpResponse:
         """Set a member's entry."""
         if len(parameters.get("value", "")) > MAX_VALUE_BYTES:
             raise HttpError(413, f"the value is longer than {MAX_VALUE_BYTES} bytes")
-        earlier = self._writing[token]
+        in_flight = self._writing[token]
         self._writing[token] += 1
         try:
-            return await self._write(token, entry, _only(_WRITE, parameters), earlier)
+            return await self._write(token, entry, _only(_WRITE, parameters), in_flight)
         finally:
-            self._writing -= Counter([token])
+            self._writing -= Counter([token])  # This also removes the token when it reaches 0.
 
     async def delete(self, token: str, entry: str, parameters: Parameters) -> HttpResponse:
         """Delete a member's entry."""
@@ -117,24 +119,28 @@ class Registry:
         self, token: str, entry: str, parameters: Parameters, in_flight: int
     ) -> HttpResponse:
         """Write an entry. `in_flight` other writes to the token may be missing from a listing."""
-        size = await self._size(token)
-        if size.status != 200:
-            return size
+        size_response = await self._size(token)
+        if size_response.status != 200:
+            return size_response
         listing = await self.read(token, "", {"recursive": "true"})
         if listing.status != 200:
             return listing
         entries = {key.removeprefix(f"{ROOT}/{token}/") for key in _files(_node(listing))}
-        if any(e.startswith(V3_DIRECTORY) != entry.startswith(V3_DIRECTORY) for e in entries):
+        is_v3 = entry.startswith(V3_DIRECTORY)
+        if any(other.startswith(V3_DIRECTORY) != is_v3 for other in entries):
             raise HttpError(409, "all members must use the same version of the discovery protocol")
-        text = _node(size).get("value", "")
-        limit = (int(text) if text.isdecimal() else 0) + SPARE_ENTRIES
+        size_text = _node(size_response).get("value", "")
+        limit = (int(size_text) if size_text.isdecimal() else 0) + SPARE_ENTRIES
         if entry not in entries and len(entries) + in_flight >= limit:
             raise HttpError(429, "too many members have registered with this token")
         response = await self._send("PUT", f"{token}/{entry}", parameters)
-        if response.status == 201 and (size := await self._size(token)).status == 404:
+        if response.status != 201:
+            return response
+        size_response = await self._size(token)
+        if size_response.status == 404:
             # The token expired meanwhile, and the write has created its directory without a TTL.
             await self._send("DELETE", token, {"recursive": "true"})
-            return size
+            return size_response
         return response
 
     async def _reserve_token(self) -> None:
@@ -143,8 +149,8 @@ class Registry:
             if self._at_limit() and time.monotonic() - self._counted_at >= _RECOUNT_INTERVAL:
                 creating = self._creating
                 listing = await self._send("GET", "", {"quorum": "true"})
-                found = len(_node(listing).get("nodes", ())) if listing.status == 200 else 0
-                self._tokens = found + creating
+                stored = len(_node(listing).get("nodes", ())) if listing.status == 200 else 0
+                self._tokens = stored + creating
                 self._counted_at = time.monotonic()
         if self._at_limit():
             raise HttpError(429, "Unable to generate token: there are too many tokens")

@@ -111,6 +111,7 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
         raise OptionError(error.message, "run with --help to see the flags") from None
     values = parsed.fields
     addr = values.pop("addr")
+    # The flag --addr overrides --listen, but its variable applies only if --listen is not set.
     if addr and (parsed.origins["addr"] == "--addr" or "listen" not in parsed.origins):
         values["listen"] = addr
     _check(values)
@@ -119,17 +120,17 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
     return Settings(**values)
 
 
-def _check(v: Mapping[str, Any]) -> None:
-    for_cluster = [field for field in v if field.startswith("etcd") and v[field]]
-    if v["data_dir"] and for_cluster:
+def _check(values: Mapping[str, Any]) -> None:
+    for_cluster = [field for field in values if field.startswith("etcd") and values[field]]
+    if values["data_dir"] and for_cluster:
         flag = for_cluster[0].replace("_", "-")
         raise OptionError(
             f"--data-dir and --{flag} are mutually exclusive",
             "the tokens are stored either in a directory or in a cluster",
         )
-    if bool(v["cert_file"]) != bool(v["key_file"]):
+    if bool(values["cert_file"]) != bool(values["key_file"]):
         raise OptionError("--cert-file and --key-file must be given together")
-    if bool(v["etcd_certfile"]) != bool(v["etcd_keyfile"]):
+    if bool(values["etcd_certfile"]) != bool(values["etcd_keyfile"]):
         raise OptionError("--etcd-certfile and --etcd-keyfile must be given together")
-    if v["etcd_user"] and ":" not in v["etcd_user"]:
+    if values["etcd_user"] and ":" not in values["etcd_user"]:
         raise OptionError("--etcd-user must be NAME:PASSWORD", "set it in DISC_ETCD_USER")

@@ -48,7 +48,7 @@ class AlarmReport:
     def _active(self) -> dict[str, Problem]:
         alarms = self._machine.alarms
         active = {}
-        if alarms.growth_error is None:
+        if alarms.growth_error is None:  # Both NOSPACE and CORRUPT set it.
             return {}
         if failure := self.disk_failure:
             message = f"etcd cannot write to its disk (alarm NOSPACE): {failure.message}"

@@ -34,6 +34,7 @@ from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.bolt import BoltReader, BoltWriter, Item
 
 _REVISION = Struct(">Q1sQ")
+"""A key in the bucket `key`: the main revision, `_`, and the sub-revision. A deletion adds `t`."""
 _U64 = Struct(">Q")
 _I64 = Struct(">q")
 _VALUE = itemgetter(1)
@@ -97,19 +98,19 @@ def write_steps(writer: BoltWriter, machine: StateMachine, conf_state: ConfState
     with store.pinned():
         revision = store.revision
         auth = machine.auth.dump()
-        small = _small_buckets(machine, conf_state)
+        buckets = _small_buckets(machine, conf_state)
         leases = [(_I64.pack(lease.id), _lease(*lease)) for lease in store.lessor.state()]
-        small[b"lease"] = sorted(leases)
+        buckets[b"lease"] = sorted(leases)
         guests = [(b"v2GuestsAtRevision", _U64.pack(auth.revision))] if auth.v2_guests else []
-        small[b"auth"] = [
+        buckets[b"auth"] = [
             (b"authEnabled", bytes((auth.enabled,))),
             (b"authRevision", _U64.pack(auth.revision)),
             *guests,
         ]
-        small[b"authRoles"] = sorted((r.name, r.SerializeToString()) for r in auth.roles)
-        small[b"authUsers"] = sorted((u.name, u.SerializeToString()) for u in auth.users)
-        for name in sorted({*small, b"key"}):
-            items = _versions(machine, revision) if name == b"key" else small[name]
+        buckets[b"authRoles"] = sorted((r.name, r.SerializeToString()) for r in auth.roles)
+        buckets[b"authUsers"] = sorted((u.name, u.SerializeToString()) for u in auth.users)
+        for name in sorted({*buckets, b"key"}):
+            items = _versions(machine, revision) if name == b"key" else buckets[name]
             yield from writer.bucket(name, items)
 
 
@@ -123,14 +124,14 @@ def _small_buckets(machine: StateMachine, conf_state: ConfState) -> dict[bytes, 
     if machine.store.compacted > 0:
         compacted = _REVISION.pack(machine.store.compacted, b"_", 0)
         meta |= {b"finishedCompactRev": compacted, b"scheduledCompactRev": compacted}
-    members = [(f"{m.member_id:x}".encode(), _member(m)) for m in cluster.members]
+    members = [(f"{member.member_id:x}".encode(), _member(member)) for member in cluster.members]
     removed = [(f"{member_id:x}".encode(), b"removed") for member_id in cluster.removed]
-    bucket: dict[bytes, bytes] = {b"downgrade": b'{"target-version":"","enabled":false}'}
+    cluster_bucket: dict[bytes, bytes] = {b"downgrade": b'{"target-version":"","enabled":false}'}
     if cluster.version:
-        bucket[b"clusterVersion"] = cluster.version.encode()
+        cluster_bucket[b"clusterVersion"] = cluster.version.encode()
     return {
-        b"alarm": sorted((a.SerializeToString(), b"") for a in machine.alarms.get()),
-        b"cluster": sorted(bucket.items()),
+        b"alarm": sorted((alarm.SerializeToString(), b"") for alarm in machine.alarms.get()),
+        b"cluster": sorted(cluster_bucket.items()),
         b"members": sorted(members),
         b"members_removed": sorted(removed),
         b"meta": sorted(meta.items()),
@@ -139,7 +140,7 @@ def _small_buckets(machine: StateMachine, conf_state: ConfState) -> dict[bytes, 
 
 def _conf_state(state: ConfState) -> dict[str, object]:
     names = ("voters", "learners", "voters_outgoing", "learners_next")
-    members = {name: list(found) for name in names if (found := getattr(state, name))}
+    members = {name: list(ids) for name in names if (ids := getattr(state, name))}
     return {"auto_leave": state.auto_leave, **members}
 
 
@@ -156,6 +157,7 @@ def _member(member: Member) -> bytes:
 
 
 def _lease(lease_id: int, ttl: int, remaining: int) -> bytes:
+    """Encode upstream's protobuf message Lease. 0x08, 0x10 and 0x18 are the tags of its fields."""
     parts = [b"\x08", varint(lease_id), b"\x10", varint(ttl)]
     if remaining:
         parts += [b"\x18", varint(remaining)]
@@ -222,22 +224,25 @@ def _dump(reader: BoltReader, meta: dict[bytes, bytes], bump: int) -> Iterator[b
     """Yield the keys and leases in the dump format that the store loads (see `mvcc.dump`)."""
     revision = 1
     compacted = -1
-    if last := next(filter(None, reader.leaves(b"key", backwards=True)), None):
-        revision = max(revision, _REVISION.unpack_from(last[-1][0])[0])
+    if last_leaf := next(filter(None, reader.leaves(b"key", backwards=True)), None):
+        newest_key, _ = last_leaf[-1]
+        revision = max(revision, _REVISION.unpack_from(newest_key)[0])
     raw = meta.get(b"finishedCompactRev", b"")
     if len(raw) >= _REVISION.size:
         compacted = _REVISION.unpack_from(raw)[0]
         revision = max(revision, compacted)
     if bump:
-        revision = compacted = revision + bump
+        revision += bump
+        compacted = revision
+    # The frames are the header, the leases, the rows, and the end.
     yield dump.frame(b"H", dump.HEADER.pack(dump.FORMAT, revision, compacted, 0, 0))
     leases = (_read_lease(raw) for _, raw in reader.items(b"lease"))
     yield dump.frame(b"L", b"".join(dump.LEASE.pack(*lease) for lease in leases))
-    total = 0
+    row_count = 0
     for chunk in _chunks(reader):
-        total += len(chunk.records)
+        row_count += len(chunk.records)
         yield dump.frame(b"R", dump.encode_rows(chunk))
-    yield dump.frame(b"E", dump.END.pack(total))
+    yield dump.frame(b"E", dump.END.pack(row_count))
 
 
 def _read_lease(raw: bytes) -> tuple[int, int, int]:
@@ -249,14 +254,14 @@ def _read_lease(raw: bytes) -> tuple[int, int, int]:
 
 def _chunks(reader: BoltReader) -> Iterator[Chunk]:
     rows: list[Item] = []
-    size = 0
+    value_bytes = 0
     for leaf in filter(None, reader.leaves(b"key")):
-        if rows and (len(rows) + len(leaf) > BLOCK_VERSIONS or size > _CHUNK_BYTES):
+        if rows and (len(rows) + len(leaf) > BLOCK_VERSIONS or value_bytes > _CHUNK_BYTES):
             yield _chunk(rows)
             rows = []
-            size = 0
+            value_bytes = 0
         rows += leaf
-        size += sum(map(len, map(_VALUE, leaf)))
+        value_bytes += sum(map(len, map(_VALUE, leaf)))
     if rows:
         yield _chunk(rows)
 

@@ -107,6 +107,10 @@ def apply(cluster: ClusterState, change: ConfChange) -> None:
         cluster.add(context.member)
 
 
+def _quorum(voter_count: int) -> int:
+    return voter_count // 2 + 1
+
+
 class QuorumChecks:
     """The quorum safety checks of --strict-reconfig-check, run before a change is proposed.
 
@@ -136,32 +140,34 @@ class QuorumChecks:
         started = sum(m.started for m in voters)
         # A single-member cluster may always add a second member, or it could never grow.
         alone = started == 1 and len(voters) == 1
-        if not learner and not alone and started < (len(voters) + 1) // 2 + 1:
+        if not learner and not alone and started < _quorum(len(voters) + 1):
             raise EtcdError(ErrorCode.NOT_ENOUGH_STARTED)
         if not self._stably_connected():
             raise EtcdError(ErrorCode.UNHEALTHY)
 
     def _stably_connected(self) -> bool:
-        """Return whether a quorum of the larger cluster has been connected for a while."""
-        limit = time.monotonic() - _HEALTHY_SECONDS
+        """Return whether all voters, or a quorum of the larger cluster, are stably connected."""
+        connected_by = time.monotonic() - _HEALTHY_SECONDS
         voters = [m.member_id for m in self._voters()]
-        stable = sum(v == self._own or 0 < self._active_since(v) <= limit for v in voters)
-        return stable == len(voters) or stable > (len(voters) + 1) // 2
+        stable = sum(
+            voter == self._own or 0 < self._active_since(voter) <= connected_by for voter in voters
+        )
+        return stable == len(voters) or stable >= _quorum(len(voters) + 1)
 
     def check_remove(self, member_id: int) -> None:
         """Raise EtcdError if too few of the remaining voters are started or connected."""
         member = self._cluster.get(member_id)
         if not self._strict or (member is not None and member.is_learner):
             return
-        rest = [m for m in self._voters() if m.member_id != member_id]
-        started = sum(m.started for m in rest)
-        if started < len(rest) // 2 + 1:
+        remaining = [m for m in self._voters() if m.member_id != member_id]
+        started = sum(m.started for m in remaining)
+        if started < _quorum(len(remaining)):
             raise EtcdError(ErrorCode.NOT_ENOUGH_STARTED)
         # Removing a disconnected member never endangers the quorum.
         if not self._connected(member_id):
             return
-        present = sum(self._connected(m.member_id) for m in self._voters())
-        if present - 1 < len(rest) // 2 + 1:
+        connected = sum(self._connected(m.member_id) for m in self._voters())
+        if connected - 1 < _quorum(len(remaining)):
             raise EtcdError(ErrorCode.UNHEALTHY)
 
     def check_promote(self, match: int, leader_match: int) -> None:
@@ -169,6 +175,6 @@ class QuorumChecks:
         if match < leader_match * _LEARNER_READY_FRACTION:
             raise EtcdError(ErrorCode.LEARNER_NOT_READY)
         voters = self._voters()
-        started = sum(m.started for m in voters) + 1
-        if self._strict and started < (len(voters) + 1) // 2 + 1:
+        started = sum(m.started for m in voters) + 1  # The learner counts too.
+        if self._strict and started < _quorum(len(voters) + 1):
             raise EtcdError(ErrorCode.NOT_ENOUGH_STARTED)

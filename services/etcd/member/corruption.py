@@ -49,7 +49,11 @@ class MemberHash:
 
 def compare_initial(own: MemberHash, others: Collection[MemberHash]) -> list[int]:
     """Return the members whose hash differs from the hash of this restarting member."""
-    return [o.member for o in others if o.compacted == own.compacted and o.hash != own.hash]
+    return [
+        other.member
+        for other in others
+        if other.compacted == own.compacted and other.hash != own.hash
+    ]
 
 
 def compare_periodic(
@@ -77,16 +81,18 @@ def compare_compaction(own: MemberHash, others: Collection[MemberHash], size: in
     `size` is the cluster size. If the hashes differ and there is no majority, return
     `[UNKNOWN_MEMBER]`.
     """
-    members: dict[int, list[int]] = {own.hash: [own.member]}
+    members_by_hash: dict[int, list[int]] = {own.hash: [own.member]}
     for other in others:
         if other.compacted == own.compacted:
-            members.setdefault(other.hash, []).append(other.member)
-    if len(members) == 1:
+            members_by_hash.setdefault(other.hash, []).append(other.member)
+    if len(members_by_hash) == 1:
         return []
-    majority = max(members.values(), key=len)
+    majority = max(members_by_hash.values(), key=len)
     if len(majority) <= size // 2:
         return [UNKNOWN_MEMBER]
-    return sorted(m for group in members.values() if group is not majority for m in group)
+    return sorted(
+        member for group in members_by_hash.values() if group is not majority for member in group
+    )
 
 
 class CorruptionChecker:
@@ -129,25 +135,25 @@ class CorruptionChecker:
 
     async def _local_hash(self) -> MemberHash:
         """Hash this member's store at its current revision."""
-        found = await run_in_steps(self._machine.store.hash_steps())
-        return MemberHash(self._replica.member, found.revision, found.compacted, found.hash)
+        hashed = await run_in_steps(self._machine.store.hash_steps())
+        return MemberHash(self._replica.member, hashed.revision, hashed.compacted, hashed.hash)
 
     async def handle_hash(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle a peer's `hash` RPC. Raises EtcdError."""
         store = self._machine.store
         try:
-            found = await run_in_steps(store.hash_steps(int(request["revision"])))
+            hashed = await run_in_steps(store.hash_steps(int(request["revision"])))
         except CompactedError:
             raise EtcdError(ErrorCode.COMPACTED) from None
         except FutureRevisionError:
             raise EtcdError(ErrorCode.FUTURE_REVISION) from None
-        return {"newest": store.revision, "compacted": found.compacted, "hash": found.hash}
+        return {"newest": store.revision, "compacted": hashed.compacted, "hash": hashed.hash}
 
     async def _peer_hashes(self, revision: int) -> list[MemberHash]:
         """Return the hashes of all peers that can provide one."""
         requests = [self._peer_hash(member, revision) for member in self._hub.members]
-        found = await asyncio.gather(*requests)
-        return [item for item in found if item is not None]
+        hashes = await asyncio.gather(*requests)
+        return [item for item in hashes if item is not None]
 
     async def _peer_hash(self, member: int, revision: int) -> MemberHash | None:
         try:
@@ -192,18 +198,24 @@ class CorruptionChecker:
 
     async def check_compactions(self) -> None:
         """Run the compaction check on the leader, for the latest compaction all members have."""
-        size = len(self._hub.members) + 1
-        for found in self._machine.store.compaction_hashes.newest_after(self.verified_revision):
+        cluster_size = len(self._hub.members) + 1
+        for compaction in self._machine.store.compaction_hashes.newest_after(
+            self.verified_revision
+        ):
             own = MemberHash(
-                self._replica.member, self._machine.store.revision, found.compacted, found.hash
+                self._replica.member,
+                self._machine.store.revision,
+                compaction.compacted,
+                compaction.hash,
             )
-            others = await self._peer_hashes(found.revision)
-            corrupt = compare_compaction(own, others, size)
+            others = await self._peer_hashes(compaction.revision)
+            corrupt = compare_compaction(own, others, cluster_size)
             if corrupt:
-                self._raise_alarms(corrupt, found.revision)
+                self._raise_alarms(corrupt, compaction.revision)
                 return
-            if sum(other.compacted == own.compacted for other in others) == size - 1:
-                self.verified_revision = found.revision
+            agreeing_peers = sum(other.compacted == own.compacted for other in others)
+            if agreeing_peers == cluster_size - 1:
+                self.verified_revision = compaction.revision
                 return
 
     def _raise_alarms(self, members: Sequence[int], revision: int) -> None:

@@ -43,4 +43,4 @@ class RequestIds:
     def next(self) -> int:
         """Return the next ID."""
         self._suffix += 1
-        return self._prefix | self._suffix & ((1 << 48) - 1)
+        return self._prefix | (self._suffix & ((1 << 48) - 1))

@@ -45,8 +45,8 @@ class Leases:
     async def view(self, lease_id: int, keys: bool) -> LeaseView:
         request = {"ask": "lease", "lease": lease_id, "keys": keys}
         response = await self._leader.call(request, _NON_RETRYABLE)
-        found = tuple(map(bytes.fromhex, response["keys"]))
-        return LeaseView(lease_id, response["remaining"], response["granted"], found)
+        attached_keys = tuple(map(bytes.fromhex, response["keys"]))
+        return LeaseView(lease_id, response["remaining"], response["granted"], attached_keys)
 
     async def handle_renew(self, request: dict[str, Any]) -> dict[str, Any]:
         """Handle the `renew` RPC on the leader."""

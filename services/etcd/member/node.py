@@ -88,18 +88,22 @@ class Node:
         self.now = self._loop.time
         self.ended: asyncio.Future[StopReason] = self._loop.create_future()
         self.stopping = False
-        self.started_at = self.leader_since = time.time_ns()
+        self.started_at = time.time_ns()
+        self.leader_since = self.started_at
         self._warned = -math.inf
         self._snapshots = SnapshotStore(data.snap())
         self._initial_check_enabled = config.extra["experimental_initial_corrupt_check"] and not (
             start_state.fresh or start_state.unconfirmed
         )
         self._unconfirmed = start_state.unconfirmed
+        """Whether raft must wait until the peers confirm that this member has never run."""
         self._confirming: asyncio.Task[None] | None = None
         self.refusal: ServerError | None = None
         """Why the member may not take part in raft, if that is what has ended it."""
         self.alarm_report = AlarmReport(machine, settings.quota_bytes)
-        self._committed_before = start_state.storage.initial_state()[0].commit
+        hard_state, _ = start_state.storage.initial_state()
+        self._committed_before = hard_state.commit
+        """The commit index with which this process has started."""
         self.hub = Hub(
             self.cluster_id,
             self.member_id,
@@ -121,7 +125,7 @@ class Node:
             self._on_conf_change,
             config.extra["experimental_warning_apply_duration"],
         )
-        self.consensus = self.replica = Replica(
+        self.replica = Replica(
             self.member_id,
             start_state.applied,
             start_state.storage,
@@ -138,6 +142,7 @@ class Node:
             timing,
             config.extra["pre_vote"],
         )
+        self.consensus = self.replica
         self.replica.is_connected = lambda member: self.hub.active_since(member) > 0
         self.prober = Prober(
             self.cluster_id,
@@ -225,14 +230,14 @@ class Node:
         self._set_members()
         if self._unconfirmed and self.hub.members:
             self._confirming = self._loop.create_task(self._confirm())
-        elif not self._initial_check_enabled:
+        elif not self._initial_check_enabled:  # The initial check has started raft already.
             self._start_raft()
         self._tick()
-        v = self.config.extra
-        by_compaction = v["experimental_compact_hash_check_enabled"]
+        flags = self.config.extra
+        by_compaction = flags["experimental_compact_hash_check_enabled"]
         self.corruption.start(
-            v["experimental_corrupt_check_time"],
-            v["experimental_compact_hash_check_time"] if by_compaction else 0.0,
+            flags["experimental_corrupt_check_time"],
+            flags["experimental_compact_hash_check_time"] if by_compaction else 0.0,
         )
 
     def _start_raft(self) -> None:
@@ -323,16 +328,17 @@ class Node:
         """Transfer leadership before shutdown, while clients are still being served."""
         self.stopping = True
         others = [
-            (self.hub.active_since(m.member_id), m.member_id)
-            for m in self.machine.cluster.members
-            if m.member_id != self.member_id and not m.is_learner
+            (self.hub.active_since(voter.member_id), voter.member_id)
+            for voter in self.machine.cluster.members
+            if voter.member_id != self.member_id and not voter.is_learner
         ]
         connected = [member for since, member in sorted(others) if since > 0]
         if not self.replica.is_leader or not connected or self.replica.frozen:
             return
-        log.info("transferring leadership", extra={"fields": {"to": f"{connected[0]:x}"}})
+        target = connected[0]  # The voter that has been connected the longest.
+        log.info("transferring leadership", extra={"fields": {"to": f"{target:x}"}})
         with contextlib.suppress(EtcdError, TimeoutError):
-            await asyncio.wait_for(self.membership.move_leader(connected[0]), self.config.election)
+            await asyncio.wait_for(self.membership.move_leader(target), self.config.election)
 
     async def stop(self) -> None:
         """Stop all components and unlock the data directory. Acknowledged writes are durable."""
@@ -401,8 +407,8 @@ class Node:
     def _restore(self, message: Message, done: Callable[[], None]) -> None:
         """Load the file of a received snapshot after the log has been reset to it."""
         assert message.snapshot is not None
-        s = message.snapshot
-        mark = SnapshotMark(s.index, s.term, s.conf_state)
+        snapshot = message.snapshot
+        mark = SnapshotMark(snapshot.index, snapshot.term, snapshot.conf_state)
 
         def restored() -> None:
             self._set_members()

@@ -81,10 +81,12 @@ class LeaderClient:
         call = self._call_local(request) if local else self._call_remote(leader, request)
         pending = asyncio.ensure_future(call)
         try:
-            while not (await asyncio.wait((pending,), timeout=_RETRY_INTERVAL))[0]:
+            while True:
+                finished, _ = await asyncio.wait((pending,), timeout=_RETRY_INTERVAL)
+                if finished:
+                    return pending.result()
                 if self._current_leader() != leader:
                     raise TimeoutError
-            return pending.result()
         finally:
             await tasks.cancel(pending)
 

@@ -31,6 +31,7 @@ V2_HISTORY = 1000
 """The revisions that automatic compaction keeps for v2 watchers, however old, as upstream does."""
 _SWEEP = 2000
 _SWEEP_SECONDS = 0.003
+"""The length of one slice of sweeping, and of the pause that follows it."""
 _HOUR = 3600.0
 _REVISION_INTERVAL = 300.0
 _RETRY = 2.0
@@ -101,14 +102,15 @@ class PeriodicTasks:
     def published(self) -> bool:
         """Whether the cluster has this member's current name and client URLs."""
         member = self._machine.cluster.get(self._replica.member)
-        published = self._attributes
-        return member is not None and (
-            (member.name, member.client_urls) == (published.name, tuple(published.client_urls))
-        )
+        if member is None:
+            return False
+        own = self._attributes
+        return (member.name, member.client_urls) == (own.name, tuple(own.client_urls))
 
     # --- tasks
 
     def _sweep(self) -> None:
+        """Free compacted history for one time slice, and schedule the next if some is left."""
         store = self._machine.store
         started = time.perf_counter()
         self._compaction_began = self._compaction_began or started
@@ -116,14 +118,14 @@ class PeriodicTasks:
             continue
         now = time.perf_counter()
         observe = self._machine.observe
-        pause = 1000 * (now - started)
-        observe("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", pause)
-        observe("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", pause)
-        if store.sweeping:  # It takes at most half of the member's time.
+        pause_ms = 1000 * (now - started)
+        observe("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", pause_ms)
+        observe("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", pause_ms)
+        if store.sweeping:  # With this pause, sweeping takes at most half of the member's time.
             asyncio.get_running_loop().call_later(_SWEEP_SECONDS, self._sweep)
         else:
-            took = 1000 * (now - self._compaction_began)
-            observe("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", took)
+            took_ms = 1000 * (now - self._compaction_began)
+            observe("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", took_ms)
             self.compacted_at = time.time()
             self._compaction_began = 0.0
 
@@ -163,7 +165,9 @@ class PeriodicTasks:
         )
 
     def _checkpoint(self, remaining: Mapping[int, int], done: ResultCallback = _ignore) -> None:
-        points = [rpc_pb2.LeaseCheckpoint(ID=i, remaining_TTL=ttl) for i, ttl in remaining.items()]
+        points = [
+            rpc_pb2.LeaseCheckpoint(ID=lease, remaining_TTL=ttl) for lease, ttl in remaining.items()
+        ]
         request = rpc_pb2.LeaseCheckpointRequest(checkpoints=points)
         self._decide(Request(lease_checkpoint=request), done)
 
@@ -199,7 +203,8 @@ class PeriodicTasks:
     def _compact(self) -> None:
         store = self._machine.store
         revision = self._compactor.due(self._now(), store.revision)
-        if self._quota <= 0 or store.size < self._quota // 4:  # The history must not fill it.
+        # The revisions for v2 watchers are kept only while they cannot use up the quota.
+        if self._quota <= 0 or store.size < self._quota // 4:
             revision = min(revision, store.revision - self._history)
         if revision > max(0, self._machine.store.compacted):
             log.info("automatic compaction", extra={"fields": {"revision": revision}})
@@ -233,6 +238,7 @@ class Compactor:
     def __init__(self, settings: Compaction) -> None:
         self._settings = settings
         self._samples: deque[tuple[float, int]] = deque()
+        """Pairs of a time and the revision at that time, oldest first."""
         self._next = 0.0
 
     def due(self, now: float, revision: int) -> int:
@@ -246,20 +252,20 @@ class Compactor:
     def _by_revision(self, now: float, revision: int) -> int:
         if now < self._next:
             return 0
-        first = not self._next
+        is_first_call = not self._next
         self._next = now + _REVISION_INTERVAL
-        return 0 if first else max(0, revision - self._settings.revisions)
+        return 0 if is_first_call else max(0, revision - self._settings.revisions)
 
     def _by_time(self, now: float, revision: int) -> int:
         """Sample the revision ten times per interval; return the newest sample past retention."""
-        period = self._settings.seconds
-        interval = min(period, _HOUR)
+        retention = self._settings.seconds
+        interval = min(retention, _HOUR)
         if not self._samples or now - self._samples[-1][0] >= interval / 10:
             self._samples.append((now, revision))
-        if now < self._next or now - self._samples[0][0] < period:
+        if now < self._next or now - self._samples[0][0] < retention:
             return 0
-        aged = 0
-        while self._samples and now - self._samples[0][0] >= period:
-            aged = self._samples.popleft()[1]
+        aged_revision = 0
+        while self._samples and now - self._samples[0][0] >= retention:
+            _, aged_revision = self._samples.popleft()
         self._next = now + interval
-        return aged
+        return aged_revision

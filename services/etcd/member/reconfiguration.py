@@ -127,7 +127,8 @@ class Reconfiguration:
         """
         request = self._next_id()
         change = replace(change, id=request)
-        future = self._waiting[request] = asyncio.get_running_loop().create_future()
+        future: asyncio.Future[ErrorCode | None] = asyncio.get_running_loop().create_future()
+        self._waiting[request] = future
         try:
             while not self._try_propose(change, as_leader):
                 await asyncio.sleep(self._config.heartbeat)

@@ -31,6 +31,9 @@ _LARGE_LOG_BYTES = 64 << 20
 """This much WAL growth triggers a snapshot even with fewer than `--snapshot-count` entries."""
 _TIME_SLICE_SECONDS = 0.004
 """Seconds of snapshot work before yielding to the event loop."""
+_SAMPLE_ENTRIES = 100
+_MAX_SAMPLE_BYTES = 1 << 30
+_ENTRY_OVERHEAD_BYTES = 150
 KEEP_ENTRIES = 5000
 KEEP_BYTES = 32 << 20
 """The in-memory log keeps this many entries or bytes, whichever is more, for slow followers."""
@@ -62,18 +65,20 @@ class Snapshotter:
         self._task: asyncio.Task[None] | None = None
         self._restoring: asyncio.Task[None] | None = None
         self._restored = 0
+        """The number of snapshots from the leader that have been loaded."""
         self.saved_count = 0
 
     def check(self) -> None:
         """Start a snapshot if one is due, and compact the in-memory log. Call periodically."""
         if self._replica.frozen:
             return
-        entries = self._replica.applied - self._last_index
-        grown = self._replica.wal_writer.bytes_written - self._last_bytes
-        threshold = self._machine.store.size // _STORE_TO_LOG_RATIO
-        if not 0 < self._count < _DEFAULT_COUNT:
-            threshold = max(threshold, _MIN_LOG_BYTES)
-        if grown >= threshold and (entries >= self._count or grown >= _LARGE_LOG_BYTES):
+        new_entries = self._replica.applied - self._last_index
+        new_bytes = self._replica.wal_writer.bytes_written - self._last_bytes
+        min_bytes = self._machine.store.size // _STORE_TO_LOG_RATIO
+        is_count_lowered = 0 < self._count < _DEFAULT_COUNT
+        if not is_count_lowered:
+            min_bytes = max(min_bytes, _MIN_LOG_BYTES)
+        if new_bytes >= min_bytes and (new_entries >= self._count or new_bytes >= _LARGE_LOG_BYTES):
             self.start()
         self._compact_log()
 
@@ -107,7 +112,8 @@ class Snapshotter:
         return self._restoring is not None and not self._restoring.done()
 
     async def _restore(self, mark: SnapshotMark, done: Callable[[], None]) -> None:
-        started = slice_start = time.perf_counter()
+        started = time.perf_counter()
+        slice_start = started
         for _ in self._machine.load_steps(self._store.read(mark)):
             if time.perf_counter() - slice_start > _TIME_SLICE_SECONDS:
                 await asyncio.sleep(0)
@@ -144,7 +150,7 @@ class Snapshotter:
         replica = self._replica
         mark = SnapshotMark(machine.index, machine.term, replica.node.conf_state)
         written = replica.wal_writer.bytes_written
-        restored = self._restored
+        restores_before = self._restored
         chunks = machine.dump(mark.conf_state)
         writer = await asyncio.to_thread(self._store.write, mark)
         try:
@@ -154,12 +160,12 @@ class Snapshotter:
                 if time.perf_counter() - slice_start > _TIME_SLICE_SECONDS:
                     await asyncio.sleep(0)
                     slice_start = time.perf_counter()
-                if self._restored != restored:
+                if self._restored != restores_before:
                     writer.abort()  # a snapshot from the leader has replaced this state
                     return
-            synced = time.perf_counter()
+            sync_started = time.perf_counter()
             await asyncio.to_thread(writer.finish)
-            machine.observe("etcd_snap_fsync_duration_seconds", time.perf_counter() - synced)
+            machine.observe("etcd_snap_fsync_duration_seconds", time.perf_counter() - sync_started)
         except (asyncio.CancelledError, StorageError):
             writer.abort()
             raise
@@ -200,10 +206,14 @@ class Snapshotter:
             storage.compact(target)
 
     def _average_size(self) -> int:
+        """Estimate the bytes of memory that an entry takes, from the newest entries."""
         storage = self._replica.storage
         last = storage.last_index()
-        sample = storage.entries(max(storage.first_index(), last - 100), last + 1, 1 << 30)
-        return sum(len(entry.data) + 150 for entry in sample) // max(1, len(sample))
+        first = max(storage.first_index(), last - _SAMPLE_ENTRIES)
+        sample = storage.entries(first, last + 1, _MAX_SAMPLE_BYTES)
+        return sum(len(entry.data) + _ENTRY_OVERHEAD_BYTES for entry in sample) // max(
+            1, len(sample)
+        )
 
     def _compaction_limit(self) -> int:
         """Return the highest index to which the in-memory log may be compacted.

@@ -66,10 +66,14 @@ class History:
             return own != theirs
         if self._founds_alone and self._can_scan():
             return True  # Nobody else can know its ID before it does.
+        # If this member has no entry after the founding, it cannot have published its URLs. A peer
+        # that lists them knows an earlier holder of this member's ID.
         never_ran = 0 < self._founded_at == self._replica.storage.last_index()
-        published = {int(m["id"], 16) for m in response["members"] if m["clientURLs"]}
+        published = {
+            int(member["id"], 16) for member in response["members"] if member["clientURLs"]
+        }
         if never_ran and self._identity.member in published:
-            self._foreign.add(theirs)  # It knows an earlier holder of this member's ID.
+            self._foreign.add(theirs)
         return theirs in self._foreign
 
     def adopt(self, history: str) -> None:
@@ -89,7 +93,7 @@ class History:
 
 
 def _publishes(entry: Entry) -> bool:
-    if entry.type:
+    if entry.type:  # A membership change, and not a normal entry.
         return False
     request = InternalRaftRequest.FromString(entry.data)
     return bool(request.cluster_member_attr_set.member_attributes.client_urls)

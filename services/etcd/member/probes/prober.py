@@ -112,11 +112,13 @@ class Prober:
         if self._replica.leader:
             self._in_contact_at = now
         elif due and now - self._in_contact_at > 2 * self._replica.timing.election:
-            due.append(self._replica.member)
+            due.append(self._replica.member)  # Probe this member's own URLs, to detect a clone.
         for member in due:
-            last = self._probed_at.get(member, -math.inf)
+            probed_at = self._probed_at.get(member, -math.inf)
             is_idle = member not in self._probes or self._probes[member].done()
-            if is_idle and (now - last > _INTERVAL or self._hub.active_since(member) > last):
+            if is_idle and (
+                now - probed_at > _INTERVAL or self._hub.active_since(member) > probed_at
+            ):
                 self._probed_at[member] = now
                 self._probes[member] = asyncio.create_task(self._probe(member))
         self._check_leader_is_reachable(now)
@@ -215,22 +217,22 @@ class Prober:
                     self._hooks.refuse(CloneError(own, url))
 
     async def _is_original(self, url: str) -> bool:
-        found = await call_url(url, {"ask": "members"}, self._context)
-        if found.get("process") == self._process:
+        response = await call_url(url, {"ask": "members"}, self._context)
+        if response.get("process") == self._process:
             return False
         # Older releases do not say who they are, but accept only a handshake with their own IDs.
         own = self._replica.member
         hello = Hello(ConnectionPurpose.SNAPSHOT, int(self._cluster, 16), own, own)
-        (await dial(url, hello, self._context)).close()
+        connection = await dial(url, hello, self._context)
+        connection.close()
         return True
 
     def _compare_clocks(self, peer: int, peer_time: int) -> None:
-        ahead = self.clock.record(peer, peer_time)
-        if abs(ahead) > TOLERANCE_NS:
-            relation = "ahead of" if ahead > 0 else "behind"
-            hint = (
-                f"its clock is {abs(ahead) / 1e9:.0f}s {relation} this member's; check NTP on both"
-            )
+        ahead_ns = self.clock.record(peer, peer_time)
+        if abs(ahead_ns) > TOLERANCE_NS:
+            seconds = abs(ahead_ns) / 1e9
+            relation = "ahead of" if ahead_ns > 0 else "behind"
+            hint = f"its clock is {seconds:.0f}s {relation} this member's; check NTP on both"
             self._warn("prober found high clock drift against member %x", peer, hint)
 
     def _check_leader_is_reachable(self, now: float) -> None:

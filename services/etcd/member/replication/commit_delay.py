@@ -66,7 +66,8 @@ class CommitDelay:
 
     def tick(self) -> None:
         """Forget the requests from before the previous tick, which are complete by now."""
-        self._requesting, self._requested_last_tick = set(), self._requesting
+        self._requested_last_tick = self._requesting
+        self._requesting = set()
 
     def _has_waiting_clients(self, member: int) -> bool:
         return member in self._requesting or member in self._requested_last_tick

@@ -62,6 +62,7 @@ _UNCOMMITTED_BYTES: Final = 1 << 30
 _RETRY_READ: Final = 0.5
 _MAX_HELD: Final = 1024
 _NO_CHANGE: Final = ConfChange(ChangeType.ADD_NODE, NONE)
+"""What raft gets in place of a membership change that the state machine has rejected."""
 
 
 class Replica:
@@ -112,19 +113,25 @@ class Replica:
         self.term = self.node.hard_state.term
         self.committed = applied
         self.applied = applied
-        self.leader_changes = self.proposals_failed = 0
-        self.late_heartbeats = self.reads_retried = self.reads_failed = 0
+        self.leader_changes = 0
+        self.proposals_failed = 0
+        self.late_heartbeats = 0
+        self.reads_retried = 0
+        self.reads_failed = 0
         self._leaderless_since = time.monotonic()
         self._leader_lost = Callbacks()
         self._leader_loss_reported = False
         self.proposals = Proposals(self._timeout)
-        self._reads = Reads(member ^ time.time_ns() & (1 << 64) - 1)
+        run_id = member ^ (time.time_ns() & ((1 << 64) - 1))
+        self._reads = Reads(run_id)
         self._waits = AppliedWaits()
         self._failover_window = (0.0, 0.0)
         self._pipeline = Pipeline(IN_FLIGHT)
         self._batch_delay = BatchDelay()
         self._scheduled = False
-        self._sent = self._write_deferred = False
+        self._sent = False
+        """Whether the current `_process_ready` has sent messages to peers."""
+        self._write_deferred = False
         self._ticker: asyncio.TimerHandle | None = None
         self._ticks_behind = 0
         """For how many ticks this leader has had committed entries and has applied none."""
@@ -256,7 +263,9 @@ class Replica:
     def _tick(self) -> None:
         now = self._loop.time()
         if self.is_leader and self._ticker is not None:
-            self.late_heartbeats += now - self._ticker.when() > self.timing.heartbeat
+            lateness = now - self._ticker.when()
+            if lateness > self.timing.heartbeat:
+                self.late_heartbeats += 1
         self._ticker = self._loop.call_later(self.timing.heartbeat, self._tick)
         self._commit_delay.tick()
         if not self.frozen:
@@ -317,29 +326,33 @@ class Replica:
 
         After an exception, raft's output may be only partly processed, so it is unsafe to continue.
         """
-        done = False
+        is_handled = False
         try:
             work()
-            done = True
+            is_handled = True
         except RaftError as error:
-            done = True
+            is_handled = True
             self._fatal(error)
         except StateMachineError as error:
-            done = True
+            is_handled = True
             self._fatal(InvariantError(error.message, error.hint))
         finally:
-            if not done:
+            if not is_handled:
                 self._fatal(InvariantError("internal server error, see the traceback above"))
 
     def _process_ready(self) -> None:
+        """Handle raft's output and write to the WAL, until both are idle or a write is pending.
+
+        After `_APPLY_BYTES` of entries, the rest is left for the next loop iteration.
+        """
         self._feed()
         node = self.node
         writer = self.wal_writer
-        left = _APPLY_BYTES
+        bytes_left = _APPLY_BYTES
         self._sent = False
-        while left > 0:
+        while bytes_left > 0:
             if node.has_ready():
-                left -= self._handle_ready(node.ready())
+                bytes_left -= self._handle_ready(node.ready())
             elif not writer.waiting or not self._write():
                 return
         if writer.waiting:
@@ -375,9 +388,9 @@ class Replica:
         """
         if self._held and self.leader:
             self._held = [held for held in self._held if not self._retry(held[0], held[1])]
-        full = self.wal_writer.busy or (self.is_leader and self._pipeline.full(self.committed))
+        is_behind = self.wal_writer.busy or (self.is_leader and self._pipeline.full(self.committed))
         queued = self.proposals.queued
-        if queued and not full and self._reaches_leader() and not self._delays(len(queued)):
+        if queued and not is_behind and self._reaches_leader() and not self._delays(len(queued)):
             self._propose(queued)
         if self._reads.waiting and self.leader:
             self.node.read_index(self._reads.begin(self._loop.time()))
@@ -409,6 +422,7 @@ class Replica:
         queued.clear()
 
     def _handle_ready(self, ready: Ready) -> int:
+        """Act on one Ready, and return the bytes of the entries that were applied."""
         if ready.soft_state is not None:
             self._update_leader(ready.soft_state)
         if ready.hard_state is not None:
@@ -468,13 +482,14 @@ class Replica:
             self._network.send(outgoing)
 
     def _apply(self, message: Message) -> int:
+        """Apply a message's committed entries. Return their size in bytes, which is never 0."""
         entries = message.entries
         if all_normal(entries):
             self._apply_normal(entries)
         else:
             run: list[Entry] = []
             for entry in entries:
-                if not entry.type:
+                if not entry.type:  # A normal entry, and not a membership change.
                     run.append(entry)
                     continue
                 self._apply_normal(run)

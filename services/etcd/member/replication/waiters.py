@@ -17,6 +17,7 @@ class Proposals:
     def __init__(self, timeout: float) -> None:
         self._timeout = timeout
         self._waiting: dict[int, tuple[ResultCallback, float]] = {}
+        """The callback and the deadline of each proposal."""
         self.queued: dict[int, bytes] = {}
         """The data of the proposals that have not been passed to raft yet."""
 
@@ -36,7 +37,8 @@ class Proposals:
         """Pass the result of an applied entry to its proposer, if that is still waiting."""
         waiting = self._waiting.pop(result.request_id, None)
         if waiting is not None:
-            waiting[0](result)
+            done = waiting[0]
+            done(result)
 
     def expire(self, now: float, has_leader: bool, failover_window: tuple[float, float]) -> int:
         """Fail the proposals that have timed out, and return their number.
@@ -51,7 +53,8 @@ class Proposals:
                 break
             expired.append(request_id)
         for request_id in expired:
-            begun = self._waiting[request_id][1] - self._timeout
+            _, deadline = self._waiting[request_id]
+            begun = deadline - self._timeout
             if self.queued.pop(request_id, None) is not None and not has_leader:
                 error_code = ErrorCode.NEVER_PROPOSED
             elif failover_window[0] < begun < failover_window[1]:
@@ -73,6 +76,7 @@ class AppliedWaits:
 
     def __init__(self) -> None:
         self._heap: list[tuple[int, int, float, BarrierCallback]] = []
+        """Each row is the index, a number that breaks ties, the deadline and the callback."""
         self._order = count()
 
     def __len__(self) -> int:
@@ -86,7 +90,8 @@ class AppliedWaits:
         """Complete all waits for indexes up to `applied`."""
         heap = self._heap
         while heap and heap[0][0] <= applied:
-            heappop(heap)[3](None)
+            done = heappop(heap)[3]
+            done(None)
 
     def expire(self, now: float, error_code: ErrorCode) -> int:
         """Fail the waits that have timed out, and return their number."""
@@ -94,7 +99,8 @@ class AppliedWaits:
         if expired:
             self._heap = sorted(row for row in self._heap if row[2] > now)
             for row in expired:
-                row[3](error_code)
+                done = row[3]
+                done(error_code)
         return len(expired)
 
 
@@ -109,7 +115,9 @@ class Reads:
         self._prefix = run_id.to_bytes(8, "little")
         self._sequence = 0
         self._queued: list[tuple[BarrierCallback, float]] = []
+        """The readers that wait for a request. A reader is a callback and its deadline."""
         self._in_flight: dict[bytes, tuple[float, list[tuple[BarrierCallback, float]]]] = {}
+        """For the context of each request, when it was sent and its readers."""
 
     def __len__(self) -> int:
         return len(self._queued) + sum(len(readers) for _, readers in self._in_flight.values())
@@ -202,10 +210,14 @@ class Callbacks:
         """Register a callback, and return a function that unregisters it."""
         number = next(self._order)
         self._callbacks[number] = callback
-        return lambda: self._callbacks.pop(number, None) and None
+
+        def unregister() -> None:
+            self._callbacks.pop(number, None)
+
+        return unregister
 
     def run(self) -> None:
         """Call all registered callbacks."""
-        callbacks = deque(self._callbacks.values())
+        callbacks = deque(self._callbacks.values())  # A copy, so that a callback may unregister.
         for callback in callbacks:
             callback()

@@ -50,7 +50,8 @@ class LogStorage(MemoryStorage):
 
     def take_snapshot_request(self) -> bool:
         """Return whether raft has needed a newer snapshot since the last call."""
-        needed, self._snapshot_needed = self._snapshot_needed, False
+        needed = self._snapshot_needed
+        self._snapshot_needed = False
         return needed
 
     def membership_changed(self, index: int) -> None:
@@ -191,29 +192,31 @@ class WalWriter:
         runs: list[list[Entry]] = []
         mark: SnapshotMark | None = None
         done: Callable[[], None] | None = None
-        size = 0
-        sync = False
-        while self._queue and size < _BATCH_BYTES:
+        entry_bytes = 0
+        must_write_state = False
+        while self._queue and entry_bytes < _BATCH_BYTES:
             message = self._queue[0]
             if message.snapshot and messages:
                 break
             messages.append(self._queue.popleft())
-            sync |= self._record_state(message)
+            must_write_state |= self._record_state(message)
             if message.entries:
                 _extend(runs, message)
-                size += sum(len(entry.data) for entry in message.entries)
+                entry_bytes += sum(len(entry.data) for entry in message.entries)
             if message.snapshot:
-                s = message.snapshot
-                mark = SnapshotMark(s.index, s.term, s.conf_state, resets_log=True)
+                snapshot = message.snapshot
+                mark = SnapshotMark(
+                    snapshot.index, snapshot.term, snapshot.conf_state, resets_log=True
+                )
                 self.pause()
                 break
         if mark is None and self._marks:
             mark, done = self._marks.popleft()
         if self._sync_due and not self._queue:
             self._sync_due = False
-            sync |= self._unwritten is not None
+            must_write_state |= self._unwritten is not None
         batch = _Batch(tuple(messages), done)
-        if runs or mark or sync:
+        if runs or mark or must_write_state:
             write = self._wal.append_runs(runs, self._unwritten, mark)
             self._unwritten = None
             if inline and write.size <= _INLINE_MAX_BYTES and self._disk_is_fast:
@@ -233,7 +236,8 @@ class WalWriter:
             return False
         state = HardState(message.term, message.vote, message.commit)
         voted = (state.term, state.vote) != (self._state.term, self._state.vote)
-        self._state = self._unwritten = state
+        self._state = state
+        self._unwritten = state
         return voted
 
     @property
@@ -243,7 +247,7 @@ class WalWriter:
 
     def _write_inline(self, write: Write, batch: _Batch) -> bool:
         seconds = self._syncer.execute_inline(write)
-        if seconds is None:
+        if seconds is None:  # The write has failed.
             self.pause()
             return False
         self._record_latency(seconds)
@@ -269,6 +273,7 @@ class WalWriter:
 
 
 def _extend(runs: list[list[Entry]], message: Message) -> None:
+    """Add a message's entries to `runs`, each of which has entries with consecutive indexes."""
     entries = message.entries
     if runs and runs[-1][-1].index + 1 == entries[0].index:
         runs[-1].extend(entries)
