@@ -98,17 +98,20 @@ class LocalMachine:
         """
         with self._connected() as client:
             drain = MachineDrain(client, self.machine_id, force=False, keep_single_writers=True)
-            began = changed = time.monotonic()
-            while left := drain.under_way:
-                awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in left)
-                deadline = began + timeout if awaits_job else changed + _STALLED_S
+            began_at = time.monotonic()
+            changed_at = began_at
+            while under_way := drain.under_way:
+                awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in under_way)
+                deadline = began_at + timeout if awaits_job else changed_at + _STALLED_S
                 if time.monotonic() >= deadline:
                     break
                 time.sleep(_POLL_S)
                 drain.refresh()
-                if drain.under_way != left:
-                    changed = time.monotonic()
-        for unit in sorted(drain.under_way, key=lambda unit: STILL_RUNNING not in unit["reason"]):
+                if drain.under_way != under_way:
+                    changed_at = time.monotonic()
+        if unfinished := drain.under_way:
+            running_jobs = [unit for unit in unfinished if STILL_RUNNING in unit["reason"]]
+            unit = running_jobs[0] if running_jobs else unfinished[0]
             message = f"{unit['name']} has not left this machine yet: {unit['reason']}"
             raise StillMovingError(message, command=f"fleetctl explain {unit['name']}")
         return sorted(unit["name"] for unit in drain.units)
@@ -120,10 +123,9 @@ class LocalMachine:
 
     @contextmanager
     def _connected(self) -> Iterator[Client]:
+        options = Options(f"unix://{self.path}", request_timeout=_REQUEST_TIMEOUT_S)
         try:
-            with connect(
-                Options(f"unix://{self.path}", request_timeout=_REQUEST_TIMEOUT_S)
-            ) as client:
+            with connect(options) as client:
                 yield client
         except FleetError as error:
             message = f"a request to fleetd failed: {error.message}"

@@ -77,7 +77,7 @@ def _failing_over(dials: Sequence[Dial]) -> Dial:
                 return order[0]()
             except ApiError as error:
                 errors.append(error)
-                order.append(order.pop(0))
+                order.append(order.pop(0))  # This server is now the last choice.
         raise ApiError("; ".join(error.message for error in errors), hint=errors[0].hint)
 
     return open_socket
@@ -137,9 +137,11 @@ def dial(options: Options, url: SplitResult, cleanup: ExitStack) -> Dial:
                 hint = "check the files of --ca-file, --cert-file and --key-file"
             elif isinstance(error, PermissionError):
                 hint = "run fleetctl with sudo, or as a member of the group fleet"
-            elif hasattr(error, "verify_message"):
-                hint = "pass the certificate of the server's authority with --ca-file"
-                hint = ROTATION_HINT if options.ca_file and options.cert_file else hint
+            elif hasattr(error, "verify_message"):  # It is an ssl.SSLCertVerificationError.
+                if options.ca_file and options.cert_file:
+                    hint = ROTATION_HINT
+                else:
+                    hint = "pass the certificate of the server's authority with --ca-file"
             raise ApiError(f"cannot connect to {where}: {reason}", hint=hint) from error
 
     return open_socket

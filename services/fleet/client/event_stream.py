@@ -41,9 +41,11 @@ class Stream:
                 self._receive()
             except TimeoutError:
                 return []
+        # A blank line ends each event. What follows the last one is incomplete.
         *events, self._pending = self._pending.split(b"\n\n")
         lines = (line for event in events for line in event.split(b"\n"))
-        return [json.loads(line[6:]) for line in lines if line.startswith(b"data: ")]
+        payloads = [line.removeprefix(b"data: ") for line in lines if line.startswith(b"data: ")]
+        return [json.loads(payload) for payload in payloads]
 
     def close(self) -> None:
         self._socket.close()

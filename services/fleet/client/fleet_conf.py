@@ -38,25 +38,30 @@ def variables(text: str, environment: Mapping[str, str] | None = None) -> dict[s
 
     Nothing is validated, and lines that are not settings are skipped.
     """
-    found = {f"FLEET_{name.upper()}": value for _, name, value in lines(text) if value is not None}
-    found |= {k: v for k, v in (environment or {}).items() if k.startswith("FLEET_") and v}
-    return {name: unquoted(value) for name, value in found.items()}
+    settings = {
+        f"FLEET_{name.upper()}": value for _, name, value in lines(text) if value is not None
+    }
+    for variable, override in (environment or {}).items():
+        if variable.startswith("FLEET_") and override:
+            settings[variable] = override
+    return {name: unquoted(value) for name, value in settings.items()}
 
 
 def check_variable(name: str, value: str) -> None:
     """Raise ValueError with the reason if fleetd rejects this value of a `FLEET_*` variable."""
-    PARSERS.get(name.removeprefix("FLEET_").lower(), str)(unquoted(value))
+    parser = PARSERS.get(name.removeprefix("FLEET_").lower(), str)
+    parser(unquoted(value))
 
 
 def doubts(name: str, value: str) -> Iterator[str]:
     """Yield what is probably a mistake in a value that fleetd accepts for the setting `name`."""
     if name == "metadata":
-        seen: dict[str, str] = {}
+        first_values: dict[str, str] = {}
         for pair in filter(str.strip, unquoted(value).split(",")):
             key, _, text = map(str.strip, pair.partition("="))
             if not text:
                 yield f"{key} has no value, so the machine does not have this key"
-            elif seen.setdefault(key, text) != text:
+            elif first_values.setdefault(key, text) != text:
                 yield f"{key} has two values, and only the last one counts"
             elif warning := merged_pairs(key, text):
                 yield warning
@@ -65,29 +70,30 @@ def doubts(name: str, value: str) -> Iterator[str]:
 
 
 def _list(text: str) -> tuple[str, ...]:
-    found = json.loads(text) if text.startswith("[") else text.split(",")
-    if not all(isinstance(word, str) for word in found):
+    """Parse `a,b` or `["a", "b"]`."""
+    words = json.loads(text) if text.startswith("[") else text.split(",")
+    if not all(isinstance(word, str) for word in words):
         raise ValueError("expected a list of strings")
-    return tuple(word.strip() for word in found if word.strip())
+    return tuple(word.strip() for word in words if word.strip())
 
 
 def _servers(text: str) -> tuple[str, ...]:
-    found = _list(text)
-    for server in found:
+    servers = _list(text)
+    for server in servers:
         url = urlsplit(server)
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError(f"{server} is not an etcd URL: expected http://HOST:2379")
-    return found
+    return servers
 
 
 def _pairs(text: str) -> dict[str, str]:
-    found = {}
+    pairs = {}
     for pair in filter(None, map(str.strip, text.split(","))):
         key, equals, value = pair.partition("=")
         if not (key and equals):
             raise ValueError(f"{pair} is not KEY=VALUE")
-        found[key.strip()] = value.strip()
-    return found
+        pairs[key.strip()] = value.strip()
+    return pairs
 
 
 def _seconds(text: str) -> float:

@@ -49,9 +49,9 @@ def restart_one(client: Client, wait: Wait, unit: Json, rolling: bool = False) -
         client.set_unit(name, desiredState="launched")
     elif not client.act(name, "restart"):
         raise FleetError(f"Unable to restart unit {name}", "stop it, then start it again")
-    local = [name] if rolling else _report_globals(client, [unit], "restart")
+    non_global = [name] if rolling else _report_globals(client, [unit], "restart")
     if not wait.block:
-        _report_triggered(client, local, "restart")
+        _report_triggered(client, non_global, "restart")
         return
     client.cache.subscribe()
     goal = ExpectedState(
@@ -62,13 +62,16 @@ def restart_one(client: Client, wait: Wait, unit: Json, rolling: bool = False) -
         must_stay_up=any(map(verdicts.is_up, before)) and not is_meant_to_end(unit),
     )
     waiting.for_goals(client, wait, {name: goal})
-    waiting.for_current(client, wait, local, "launched")
+    waiting.for_current(client, wait, non_global, "launched")
 
 
 def await_stopped(
     client: Client, wait: Wait, units: Sequence[Json], verb: str, state: str, done: str
 ) -> None:
-    """Wait for the result of the command `verb`, which is `stop` or `unload`."""
+    """Wait for the result of the command `verb`, which is `stop` or `unload`.
+
+    `state` is the state that it leads to, and `done` is the verb's past tense, for the report.
+    """
     names = _report_globals(client, units, verb)
     if not wait.block:
         _report_triggered(client, names, verb)
@@ -121,9 +124,9 @@ def activate(
     # Units that were just submitted have no earlier state.
     before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
     goals: dict[str, ExpectedState] = {}
-    triggered: list[Json] = []
-    changing: list[Json] = []
-    dead: list[str] = []
+    triggered: list[Json] = []  # The units that are reported to the user.
+    changing: list[Json] = []  # Those whose desired state has to be set.
+    dead: list[str] = []  # Those that are launched already, but have to be started again.
     for unit in units:
         name = unit["name"]
         states = before.get(unit["name"], ())
@@ -143,19 +146,21 @@ def activate(
         else:
             states = ()  # It is on its way, or in trouble: watch the current run.
         goals[name] = ExpectedState(
-            state == "launched", is_global(unit), waiting.start_times(states)
+            launched=state == "launched",
+            is_global=is_global(unit),
+            before=waiting.start_times(states),
         )
     set_desired(client, changing, state)
     for name in dead:
         if not client.act(name, "start"):
             raise FleetError(f"Unable to start unit {name} again", "stop it first")
-    placed = _report_globals(client, triggered, command)
+    non_global = _report_globals(client, triggered, command)
     if not wait.block:
-        _report_triggered(client, placed, command)
+        _report_triggered(client, non_global, command)
         return
     if stopping := [unit["name"] for unit in changing if desired(unit) == "launched"]:
         waiting.for_stopped(client, wait, stopping, gone=False)  # `load` stops a launched unit.
-    waiting.for_current_streaming(client, wait, placed, state)
+    waiting.for_current_streaming(client, wait, non_global, state)
     waiting.for_goals(client, wait, goals)
 
 

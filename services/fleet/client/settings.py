@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import stat
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -70,7 +71,7 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
     Raises SettingsError.
     """
-    found: dict[str, tuple[str, str]] = {}
+    given: dict[str, tuple[str, str]] = {}  # Where each setting was given, and its value.
     warnings: list[str] = []
     for line_number, name, value in fleet_conf.lines(text):
         if value is None:
@@ -78,31 +79,33 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
             raise SettingsError(
                 f"line {line_number} is not a setting: {line}", "expected NAME=VALUE"
             )
-        found[name] = f"line {line_number}", value
+        given[name] = f"line {line_number}", value
     for variable, value in variables.items():
         if variable.startswith("FLEET_") and value:
             name = variable.removeprefix("FLEET_").lower()
-            if name in found and fleet_conf.unquoted(found[name][1]) != fleet_conf.unquoted(value):
+            _, earlier_value = given.get(name, (variable, value))
+            if fleet_conf.unquoted(earlier_value) != fleet_conf.unquoted(value):
                 warnings.append(
                     f"{name}= in fleet.conf has no effect, because {variable} is set:"
                     " see `systemctl cat fleet`"
                 )
-            found[name] = variable, value
+            given[name] = variable, value
     fields: dict[str, Any] = {}
     etcd: dict[str, Any] = {}
-    for name, (where, value) in found.items():
+    for name, (where, value) in given.items():
         etcd_field = name.removeprefix("etcd_")
         if name in Settings.__dataclass_fields__ and name not in ("etcd", "members", "warnings"):
             target = fields
             key = name
-        elif name != etcd_field and etcd_field in GatewayConfig.__dataclass_fields__:
+        elif name.startswith("etcd_") and etcd_field in GatewayConfig.__dataclass_fields__:
             target = etcd
             key = etcd_field
         else:
             warnings.append(f"{where}: {name} is not a setting of this fleetd, and has no effect")
             continue
+        parser = fleet_conf.PARSERS.get(name, str)
         try:
-            target[key] = fleet_conf.PARSERS.get(name, str)(fleet_conf.unquoted(value))
+            target[key] = parser(fleet_conf.unquoted(value))
         except ValueError as error:
             raise SettingsError(f"{where}: {name}={value} is invalid", str(error)) from error
         warnings += (f"{where}: {doubt}" for doubt in fleet_conf.doubts(name, value))
@@ -162,8 +165,9 @@ def needing_restart(old: Settings, new: Settings) -> list[str]:
 def _checked(settings: Settings) -> Settings:
     if not settings.etcd.servers:
         raise SettingsError("etcd_servers is empty", "list at least one URL, or remove the setting")
-    pair = settings.api_certfile, settings.api_keyfile
-    if any((*pair, settings.api_cafile)) and not all(pair):
+    wants_tls = settings.api_certfile or settings.api_keyfile or settings.api_cafile
+    has_key_pair = settings.api_certfile and settings.api_keyfile
+    if wants_tls and not has_key_pair:
         raise SettingsError(
             "incomplete TLS settings for the API", "set api_certfile and api_keyfile"
         )
@@ -173,7 +177,7 @@ def _checked(settings: Settings) -> Settings:
 def _with_exposure(settings: Settings, text: str, file: Path) -> Settings:
     """Add a warning if the file has etcd's password, and every local user can read it."""
     has_password = fleet_conf.variables(text).get("FLEET_ETCD_PASSWORD")
-    if not (has_password and file.stat().st_mode & 0o004):
+    if not (has_password and file.stat().st_mode & stat.S_IROTH):
         return settings
     warning = f"every user can read etcd_password in {file}: run `chmod 600 {file}`"
     return replace(settings, warnings=(*settings.warnings, warning))

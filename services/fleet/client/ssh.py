@@ -27,7 +27,8 @@ _REPLY_TIMEOUT_S = 10.0
 def address(text: str, port: int = PORT) -> tuple[str, int]:
     """Parse `HOST`, `HOST:PORT`, `::1` or `[::1]:22` into host and port. Raises FleetError."""
     host, colon, port_text = text.rpartition(":")
-    if not colon or (host.count(":") and not host.endswith("]")) or text.endswith("]"):
+    is_bare_ipv6 = ":" in host and not host.endswith("]")
+    if not colon or is_bare_ipv6 or text.endswith("]"):
         return text.strip("[]"), port
     if not port_text.isdecimal():
         raise FleetError(f"{text} has an invalid port", "expected HOST or HOST:PORT")
@@ -49,7 +50,9 @@ def command(
     """
     timeout = max(1, round(options.ssh_timeout))
     settings = [f"ConnectTimeout={min(_SILENT_TIMEOUT_S, timeout) if silent else timeout}"]
-    settings += [*(_SILENT_OPTIONS if silent else ()), *_host_key_options(options)]
+    if silent:
+        settings += _SILENT_OPTIONS
+    settings += _host_key_options(options)
     if options.tunnel and not direct:
         bastion, bastion_port = address(options.tunnel)
         proxy = command(
@@ -105,12 +108,11 @@ def askpass(prompt: str) -> int:
     reply = b""
     source = _original_stdin()
     # Read one byte at a time, because the rest of stdin belongs to the remote command.
-    while (
-        source is not None
-        and not reply.endswith(b"\n")
-        and select.select((source,), (), (), _REPLY_TIMEOUT_S)[0]
-        and (character := os.read(source, 1))
-    ):
+    while source is not None and not reply.endswith(b"\n"):
+        readable, _, _ = select.select((source,), (), (), _REPLY_TIMEOUT_S)
+        character = os.read(source, 1) if readable else b""
+        if not character:
+            break
         reply += character
     word = reply.decode("utf-8", "replace").strip().lower()
     print("yes" if word in ("y", "yes") else "no", flush=True)

@@ -28,9 +28,12 @@ def unit_contents(unit: Json) -> str:
     return dump(options(unit))
 
 
-def options_json(found: Iterable[Option]) -> list[Json]:
+def options_json(unit_options: Iterable[Option]) -> list[Json]:
     """Convert options to the API's JSON format."""
-    return [{"section": row.section, "name": row.name, "value": row.value} for row in found]
+    return [
+        {"section": option.section, "name": option.name, "value": option.value}
+        for option in unit_options
+    ]
 
 
 def requirements_of(unit: Json) -> Requirements:
@@ -59,8 +62,8 @@ def has_unpinned_data(unit: Json) -> bool:
 
 def depends_on_order(unit: Json) -> bool:
     """Return whether a unit refers to other units, so that the order of requests matters."""
-    found = requirements_of(unit)
-    return bool(found.conflicts or found.replaces or found.machine_of or found.after)
+    needs = requirements_of(unit)
+    return bool(needs.conflicts or needs.replaces or needs.machine_of or needs.after)
 
 
 def is_meant_to_end(unit: Json) -> bool:
@@ -81,18 +84,18 @@ def is_pattern(argument: str) -> bool:
 def in_order(units: Sequence[Json]) -> list[Json]:
     """Sort units so that each comes after the units in its `After=`."""
     remaining = {unit["name"]: unit for unit in units}
-    found: list[Json] = []
+    ordered: list[Json] = []
 
     def visit(name: str) -> None:
         unit = remaining.pop(name, None)
         if unit is not None:
             for other in requirements_of(unit).after:
                 visit(other)
-            found.append(unit)
+            ordered.append(unit)
 
     for unit in units:
         visit(unit["name"])
-    return found
+    return ordered
 
 
 def is_template(unit: Json) -> bool:
@@ -112,12 +115,16 @@ def find(client: Client, arguments: Sequence[str], templates: bool = False) -> l
     A glob selects all submitted units that it matches, but templates only if `templates` is set.
     """
     globs = [argument for argument in arguments if is_pattern(argument)]
-    candidates = [u for u in client.units() if templates or not is_template(u)] if globs else []
-    known = client.cache.units(dict.fromkeys(from_argument(a) for a in arguments if a not in globs))
-    found: dict[str, Json] = {}
+    all_units = client.units() if globs else []
+    candidates = [unit for unit in all_units if templates or not is_template(unit)]
+    names = [from_argument(argument) for argument in arguments if argument not in globs]
+    known = client.cache.units(dict.fromkeys(names))
+    selected: dict[str, Json] = {}
     for argument in arguments:
         if argument in globs:
-            found.update({u["name"]: u for u in candidates if matches(u["name"], argument)})
+            for candidate in candidates:
+                if matches(candidate["name"], argument):
+                    selected[candidate["name"]] = candidate
         elif unit := known[from_argument(argument)]:
-            found[unit["name"]] = unit
-    return list(found.values())
+            selected[unit["name"]] = unit
+    return list(selected.values())

@@ -34,7 +34,8 @@ def unsettled_units(client: Client) -> Collection[str]:
     try:
         updates = client.call("GET", "updates").get("updates", ())
     except ApiError as error:
-        raise too_old() if error.code == 404 else error from None
+        failure = too_old() if error.code == 404 else error
+        raise failure from None
     return {unit["name"] for update in updates for unit in update["units"]}
 
 

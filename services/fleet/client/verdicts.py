@@ -63,18 +63,21 @@ def judge(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
     if goal.digest and state.hash != goal.digest:
         return Verdict.PENDING
     is_stale = state.knows_since and state.since <= goal.before.get(state.machine, 0)
-    if goal.launched and is_stale and (goal.restarted or state.active not in _UP):
+    earlier_run_counts = state.active in _UP and not goal.restarted
+    if goal.launched and is_stale and not earlier_run_counts:
         return Verdict.PENDING
     if state.outcome == Outcome.REFUSED:
         return Verdict.NOT_LOADED
     if state.load in _LOAD_FAILURES:
-        return Verdict.NOT_LOADED if state.outcome or waited_s > _SETTLE_S else Verdict.PENDING
+        is_certain = bool(state.outcome) or waited_s > _SETTLE_S
+        return Verdict.NOT_LOADED if is_certain else Verdict.PENDING
     if not goal.launched:
         return Verdict.DONE
     if state.active == "failed" or state.outcome == Outcome.NOT_STARTED:
         return Verdict.FAILED
     restarting = "auto-restart" in state.sub
-    if state.restarts > 1 or (goal.strict and (state.restarts or restarting)):
+    has_restarted = state.restarts != 0 or restarting
+    if state.restarts > 1 or (goal.strict and has_restarted):
         return Verdict.LOOPING
     if restarting and waited_s > _RESTART_GRACE_S:
         return Verdict.LOOPING
@@ -82,7 +85,8 @@ def judge(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
         return Verdict.UNHEALTHY
     if state.active in _UP:
         return Verdict.PENDING if state.health == Health.STARTING else Verdict.UP
-    if state.active != "inactive" or (not state.knows_since and waited_s <= _SETTLE_S):
+    may_not_have_started = not state.knows_since and waited_s <= _SETTLE_S
+    if state.active != "inactive" or may_not_have_started:
         return Verdict.PENDING
     if state.outcome == Outcome.SKIPPED:
         return Verdict.SKIPPED

@@ -35,7 +35,7 @@ from services.lib.runtime.retry import Backoff
 
 ATTEMPT_S = 2.0
 """The duration of one attempt of `--block-attempts`."""
-_POLLS = Backoff(0.02, 0.25, 1.5)
+_POLLS = Backoff(first=0.02, longest=0.25, factor=1.5)
 _STUCK_ATTEMPTS = 3
 """After this many attempts, an obstacle that only an operator can remove ends the wait."""
 _STOP_ATTEMPTS = 10
@@ -331,8 +331,8 @@ class _Watch:
 
     def _on_missing_states(self, states: Sequence[UnitState]) -> None:
         """Explain once why a machine has not reported. Raises FleetError if none fits."""
-        found = reasons(self._client, self._name)
-        self._targets = found.get("machineIDs")
+        explanation = reasons(self._client, self._name)
+        self._targets = explanation.get("machineIDs")
         unit = self._client.cache.units([self._name])[self._name] or {}
         unplaced = not (states or self._targets or unit.get("machineID"))
         self._unplaced_attempts = self._unplaced_attempts + 1 if unplaced else 0
@@ -344,7 +344,8 @@ class _Watch:
         is_stuck = blocks_others and self._unplaced_attempts >= _STUCK_ATTEMPTS
         if is_global_without_machines or is_stuck:
             # The first reason is only a summary. The second says what rules machines out.
-            details = "".join(f": {reason}" for reason in found.get("reasons", ())[1:2])
+            lines = explanation.get("reasons", ())
+            details = f": {lines[1]}" if len(lines) > 1 else ""
             message = f"Unit {self._name} fits no machine{details}"
             raise FleetError(message, command=f"fleetctl explain {self._name}")
         if not self._explained:
@@ -402,10 +403,10 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
         for name, states in client.cache.states(waiting).items():
             # An unloaded unit has no state at all. A stopped one has a state whose `since`, the
             # time at which fleet started it, is 0 again.
-            left = [state for state in states if gone or is_running(state) or state.since]
-            for state in left:
+            unstopped = [state for state in states if gone or is_running(state) or state.since]
+            for state in unstopped:
                 _check_stopping(client, state, gone, deadline)
-            if not left:
+            if not unstopped:
                 del waiting[name]
         if waiting and not gone and deadline.new_attempt():
             _check_obstacles(client, waiting)

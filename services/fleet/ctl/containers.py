@@ -67,14 +67,16 @@ def run(client: Client, flags: Arguments) -> int:
 def _print_dns_name(client: Client, unit: str) -> None:
     """Print the DNS name of a unit, if it has one."""
     with suppress(ApiError):  # A cluster without DNS has no names.
-        for row in client.call("GET", f"endpoints?unitName={quote(unit)}")["endpoints"][:1]:
-            print(f"Unit {unit} has the DNS name {row['name']}")
+        endpoints = client.call("GET", f"endpoints?unitName={quote(unit)}")["endpoints"]
+        if endpoints:
+            print(f"Unit {unit} has the DNS name {endpoints[0]['name']}")
 
 
 def full_image(image: str) -> str:
     """Qualify an image name as Docker does, because podman cannot prompt for a registry here."""
     first, slash, _ = image.partition("/")
-    if slash and ("." in first or ":" in first or first == "localhost"):
+    looks_like_host = "." in first or ":" in first or first == "localhost"
+    if slash and looks_like_host:
         return image
     return f"{_HUB}/{image}" if slash else f"{_HUB}/library/{image}"
 
@@ -105,14 +107,15 @@ def _hide_from_process_list(words: Sequence[str]) -> None:
     pairs = [os.fsencode(word) for word in words if "=" in word]
     with suppress(OSError), open("/proc/self/mem", "r+b", buffering=0) as memory:
         # The address is `arg_start`, field 48 in proc_pid_stat(5). Field 2 ends with ")".
-        address = int(Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45])
+        fields_from_third = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
+        address = int(fields_from_third[48 - 3])
         for argument in Path("/proc/self/cmdline").read_bytes().split(b"\0"):
-            address += len(argument)
+            address += len(argument)  # This is now the end of the argument.
             for pair in filter(argument.endswith, pairs):
-                length = len(pair.partition(b"=")[2])
-                memory.seek(address - length)
-                memory.write(b"*" * length)
-            address += 1
+                value_length = len(pair.partition(b"=")[2])
+                memory.seek(address - value_length)
+                memory.write(b"*" * value_length)
+            address += 1  # The null byte after it.
 
 
 def _named(volume: str, unit_name: str) -> str:
@@ -153,16 +156,17 @@ def _options(
     for port in flags.publish:
         yield Option("X-Fleet", "Ports", _host_port(port))
     if flags.port_name:
-        yield Option("X-Fleet", "PortNames", " ".join(" ".join(flags.port_name).split()))
+        port_names = [word for text in flags.port_name for word in text.split()]
+        yield Option("X-Fleet", "PortNames", " ".join(port_names))
     for name, value in (("Memory", flags.memory), ("CPU", flags.cpu)):
         if value:
             yield Option("X-Fleet", name, value)
     for pair in (pair.strip() for text in flags.metadata for pair in text.split(",")):
         yield Option("X-Fleet", "MachineMetadata", pair)
-    own = [f"Data={flags.data}"] if flags.data else []
+    fleet_lines = [f"Data={flags.data}"] if flags.data else []
     if getattr(flags, "global"):
-        own.append("Global=true")
-    for line in (*volumes.fleet_options(mounts, own), *own):
+        fleet_lines.append("Global=true")
+    for line in (*volumes.fleet_options(mounts, fleet_lines), *fleet_lines):
         yield Option("X-Fleet", *line.split("=", 1))
 
 
@@ -188,7 +192,7 @@ def _host_port(published: str) -> str:
     """Return the host port of `8080:80`, `192.0.2.1:8080:80/tcp` or `80`."""
     parts = published.partition("/")[0].rsplit(":", 2)
     port = parts[-2] if len(parts) > 1 else parts[0]
-    if not port.replace("-", "").isdecimal():
+    if not port.replace("-", "").isdecimal():  # It may be a range.
         raise FleetError(
             f"--publish={published} has no valid host port", "use a value such as 8080:80"
         )

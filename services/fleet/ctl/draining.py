@@ -44,7 +44,7 @@ class _Display:
         self._leaving = {u["name"]: u for u in client.units() if u.get("machineID") == machine_id}
         """The units that were on the machine at the start. `_follow` removes those that arrive."""
         states = client.cache.states(self._leaving)
-        self._were_up = {name for name, found in states.items() if any(map(is_up, found))}
+        self._were_up = {name for name, copies in states.items() if any(map(is_up, copies))}
         self._with_data = {
             name
             for name, unit in self._leaving.items()
@@ -95,21 +95,21 @@ class _Display:
         deadline = waiting.Deadline(self._client, wait_of(self._flags))
         progress_at = 0.0
         while True:
-            here = {unit["name"] for unit in goal.units}
-            for name in [name for name in self._leaving if name not in here]:
+            still_here = {unit["name"] for unit in goal.units}
+            for name in [name for name in self._leaving if name not in still_here]:
                 if self._has_arrived(name, deadline.attempts - progress_at):
                     del self._leaving[name]
                     progress_at = deadline.attempts
-            left = [unit["name"] for unit in goal.under_way]
-            left += [name for name in self._leaving if name not in here]
-            if not left:
+            pending = [unit["name"] for unit in goal.under_way]
+            pending += [name for name in self._leaving if name not in still_here]
+            if not pending:
                 break
             if deadline.attempts >= progress_at + _QUIET_ATTEMPTS:
                 self._say_why(goal.under_way)
             if not deadline.pause():
                 self._say_why(goal.under_way)
-                others = f" and {len(left) - 1} more" if left[1:] else ""
-                raise FleetError(f"timed out while waiting for {left[0]}{others}")
+                others = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
+                raise FleetError(f"timed out while waiting for {pending[0]}{others}")
             goal.refresh()
             self._announce(goal)
         goals = dict.fromkeys(self._restarted, ExpectedState())
@@ -127,7 +127,8 @@ class _Display:
         unit = self._client.unit(name)
         if unit is None or desired(unit) == "inactive":
             return True
-        if (where := unit.get("machineID", "")) not in ("", self._machine_id):
+        where = unit.get("machineID", "")
+        if where not in ("", self._machine_id):
             print(f"Unit {name} moved to {machine_label_for(self._client, where)}", flush=True)
             if desired(unit) == "launched" and name in self._were_up:
                 self._restarted.append(name)

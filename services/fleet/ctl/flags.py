@@ -44,7 +44,9 @@ class Arguments(SimpleNamespace):
 def command_index(argv: Sequence[str]) -> int | None:
     """Return the index of the word that names a command, which may follow `--`."""
     index = go_flags.first_argument(argv, GLOBAL)
-    return argv.index("--") + 1 if index is None and "--" in argv[:-1] else index
+    if index is None and "--" in argv[:-1]:
+        return argv.index("--") + 1
+    return index
 
 
 def parse(
@@ -70,4 +72,5 @@ def wait_of(flags: Arguments) -> Wait:
 
     attempts = getattr(flags, "block_attempts", 0)
     parallel = getattr(flags, "parallel", 1)
-    return Wait(attempts, not getattr(flags, "no_block", False), parallel)
+    no_block = getattr(flags, "no_block", False)
+    return Wait(attempts, block=not no_block, parallel=parallel)

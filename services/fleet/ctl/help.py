@@ -17,13 +17,13 @@ def show(flags: Arguments) -> int:
     if not flags.args:
         sys.stdout.write(overview(flags.commands))
         return 0
-    found = require_command(flags.args[0], flags.commands)
+    command = require_command(flags.args[0], flags.commands)
     groups: list[str] = []
     for name in flags.args[1:]:
-        if found.subcommands:
-            groups.append(found.name)
-            found = require_command(name, found.load_subcommands(), groups)
-    sys.stdout.write(usage(found._replace(name=" ".join((*groups, found.name)))))
+        if command.subcommands:
+            groups.append(command.name)
+            command = require_command(name, command.load_subcommands(), groups)
+    sys.stdout.write(usage(command._replace(name=" ".join((*groups, command.name)))))
     return 0
 
 

@@ -43,15 +43,18 @@ def explain(client: Client, flags: Arguments) -> int:
     rows = []
     for argument in flags.args:
         matched = find(client, [argument]) if is_pattern(argument) else []
-        for name in [unit["name"] for unit in matched] or [from_argument(argument)]:
+        names = [unit["name"] for unit in matched] or [from_argument(argument)]
+        for name in names:
             try:
-                rows.append({"name": name, **client.call("GET", f"units/{quote(name)}/reasons")})
+                explanation = client.call("GET", f"units/{quote(name)}/reasons")
             except ApiError as error:
                 if error.code != 404:
                     raise
                 raise FleetError(f"Unit {name} not found") from error
-            for reason in () if flags.json else rows[-1].get("reasons", ()):
-                print(with_name(name, reason))
+            rows.append({"name": name, **explanation})
+            if not flags.json:
+                for reason in explanation.get("reasons", ()):
+                    print(with_name(name, reason))
     if flags.json:
         print(json.dumps(rows, indent=2))
     return 0
@@ -87,31 +90,28 @@ def _table(
         failed = sum(
             state.active == "failed" or state.outcome is Outcome.CRASH_LOOP for state in running
         )
-        full = machine.get("diskFull")
+        cpu = sum(resources.cpu for resources in usage)
+        memory = sum(resources.memory for resources in usage)
+        disk = sum(resources.disk for resources in usage)
+        is_full = machine.get("diskFull")
         table.append(
             [
                 machine_label(machine["id"], machine.get("primaryIP", "")),
                 str(len(running)),
                 str(failed),
-                _format_usage(
-                    sum(resources.cpu for resources in usage), capacity.get("cpu"), _format_cpu
-                ),
-                _format_usage(
-                    sum(resources.memory for resources in usage),
-                    capacity.get("memory"),
-                    three_digit_size,
-                ),
-                "full"
-                if full
-                else _format_usage(
-                    sum(resources.disk for resources in usage),
-                    capacity.get("disk"),
-                    three_digit_size,
-                ),
-                "no" if machine.get("cordoned") else "last resort" if full else "yes",
+                _format_usage(cpu, capacity.get("cpu"), _format_cpu),
+                _format_usage(memory, capacity.get("memory"), three_digit_size),
+                "full" if is_full else _format_usage(disk, capacity.get("disk"), three_digit_size),
+                _schedulable(machine),
             ]
         )
     return table
+
+
+def _schedulable(machine: Json) -> str:
+    if machine.get("cordoned"):
+        return "no"
+    return "last resort" if machine.get("diskFull") else "yes"
 
 
 def _used(state: UnitState) -> Resources:

@@ -68,7 +68,7 @@ def stop(client: Client, flags: Arguments) -> int:
     # A non-global unit without a machine runs nowhere, so there is nothing to wait for.
     stopping = [unit for unit in launched if unit.get("machineID") or is_global(unit)]
     lifecycle.await_stopped(
-        client, wait_of(flags), [*stopping, *running], "stop", "loaded", "stopped"
+        client, wait_of(flags), [*stopping, *running], verb="stop", state="loaded", done="stopped"
     )
     return 0
 
@@ -80,7 +80,9 @@ def unload(client: Client, flags: Arguments) -> int:
         return 0
     scheduled = [unit for unit in units if unit.get("desiredState", "inactive") != "inactive"]
     lifecycle.set_desired(client, scheduled, "inactive")
-    lifecycle.await_stopped(client, wait_of(flags), scheduled, "unload", "inactive", "unloaded")
+    lifecycle.await_stopped(
+        client, wait_of(flags), scheduled, verb="unload", state="inactive", done="unloaded"
+    )
     return 0
 
 
@@ -89,7 +91,8 @@ def destroy(client: Client, flags: Arguments) -> int:
     units = _find_or_warn(client, flags.args, templates=True)
     if units is None:
         return 0
-    return 1 if lifecycle.destroy(client, [unit["name"] for unit in units], wait_of(flags)) else 0
+    errors = lifecycle.destroy(client, [unit["name"] for unit in units], wait_of(flags))
+    return 1 if errors else 0
 
 
 def restart(client: Client, flags: Arguments) -> int:
@@ -168,9 +171,8 @@ def _overruled(
 
     They get the outcome `REPLACED`, which makes `lifecycle.activate` skip them.
     """
-    expected = dict.fromkeys(outcomes, "inactive") | {
-        unit["name"]: desired(unit) for unit in before
-    }
+    expected = dict.fromkeys(outcomes, "inactive")  # The state of a unit that was just submitted.
+    expected |= {unit["name"]: desired(unit) for unit in before}
     changed = (unit["name"] for unit in units if desired(unit) != expected.get(unit["name"]))
     return dict.fromkeys(changed, Outcome.REPLACED)
 
@@ -184,10 +186,10 @@ def _left_waiting(
     fits `web@3`. The command would now wait for it in vain. Such a unit gets the outcome
     `REPLACED`, which makes `lifecycle.activate` skip it.
     """
-    found = {}
+    skipped = {}
     for unit in units:
         is_current = unit["name"] not in outcomes and desired(unit) == state
         if is_current and waiting.runs_nowhere(client, unit):
             print(f"Unit {unit['name']} goes on waiting for a machine", file=sys.stderr)
-            found[unit["name"]] = Outcome.REPLACED
-    return found
+            skipped[unit["name"]] = Outcome.REPLACED
+    return skipped

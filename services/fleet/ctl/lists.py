@@ -19,6 +19,7 @@ Field = Callable[[Client, Json, bool], str]
 _OVER = ("etcd-quorum", "etcd-access", "no-registry")
 """The problems that must have ended if a list could be read."""
 _KNOWN_CAUSES = ("is already in use", "database space exceeded")
+"""An error with one of these texts names its cause, so no possible issues are listed."""
 
 
 def list_machines(client: Client, flags: Arguments) -> int:
@@ -36,13 +37,14 @@ def list_machines(client: Client, flags: Arguments) -> int:
                 "  connection cannot be established to any etcd servers"
             )
         raise FleetError(message, error.hint) from error
-    out = {
-        each["subject"] for each in _warn_about_problems(client) if each["kind"] == "etcd-member"
-    }
+    problems = _warn_about_problems(client)
+    out_of_etcd = {problem["subject"] for problem in problems if problem["kind"] == "etcd-member"}
     machines = [
-        row | {"outOfEtcd": True} if row.get("primaryIP") in out else row for row in machines
+        row | {"outOfEtcd": True} if row.get("primaryIP") in out_of_etcd else row
+        for row in machines
     ]
-    if flags.fields == MACHINE_COLUMNS and any(_status(client, row, False) for row in machines):
+    has_default_columns = flags.fields == MACHINE_COLUMNS
+    if has_default_columns and any(_status(client, row, full=False) for row in machines):
         fields["status"] = _status
     return _print_table(client, flags, machines, fields)
 
@@ -70,12 +72,12 @@ def list_unit_files(client: Client, flags: Arguments) -> int:
 def _warn_about_problems(client: Client) -> list[Json]:
     """Print and return the critical problems that the server has found in its last check."""
     try:
-        found = client.call("GET", "problems").get("problems", ())
+        problems = client.call("GET", "problems").get("problems", ())
     except ApiError:  # fleet 1.0 does not look for any.
         return []
-    critical = [p for p in found if p["severity"] == "critical" and p["kind"] not in _OVER]
-    for each in critical:
-        print(printable(f"WARNING: {each['message']}. See `fleetctl health`."), file=sys.stderr)
+    critical = [p for p in problems if p["severity"] == "critical" and p["kind"] not in _OVER]
+    for problem in critical:
+        print(printable(f"WARNING: {problem['message']}. See `fleetctl health`."), file=sys.stderr)
     return critical
 
 

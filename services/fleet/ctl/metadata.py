@@ -65,7 +65,7 @@ def remove(client: Client, flags: Arguments) -> int:
 
 def parse_pairs(lists: Iterable[str]) -> dict[str, str]:
     """Parse arguments such as `role=web,zone=a`. Raises UsageError."""
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     for pair in _split(lists):
         key, _, value = (part.strip() for part in pair.partition("="))
         if not (key and value):
@@ -74,9 +74,9 @@ def parse_pairs(lists: Iterable[str]) -> dict[str, str]:
             metadata.check(key, value)
         except ValueError as error:
             raise UsageError(str(error)) from None
-        if found.setdefault(key, value) != value:
+        if values.setdefault(key, value) != value:
             raise UsageError(f"the metadata gives {key} two values")
-    return found
+    return values
 
 
 def _split(lists: Iterable[str]) -> list[str]:
@@ -93,11 +93,12 @@ def _change(client: Client, flags: Arguments, machine: Json, values: Mapping[str
     """Set or, with an empty value, remove keys. Print the metadata that the cluster then has."""
     leaving = _warn_of_moves(client, machine["id"], {**machine.get("metadata", {}), **values})
     client.change_metadata(machine["id"], values)
-    now = find_machine(client, machine["id"]).get("metadata", {})
-    if unchanged := [key for key, value in values.items() if now.get(key, "") != value]:
+    stored = find_machine(client, machine["id"]).get("metadata", {})
+    if unchanged := [key for key, value in values.items() if stored.get(key, "") != value]:
         raise FleetError(f"The server has not changed {unchanged[0]}", "try again")
-    text = ",".join(f"{key}={value}" for key, value in sorted(now.items()))
-    print(f"Machine {_label(machine)} has {f'the metadata {text}' if text else 'no metadata'}")
+    text = ",".join(f"{key}={value}" for key, value in sorted(stored.items()))
+    summary = f"the metadata {text}" if text else "no metadata"
+    print(f"Machine {_label(machine)} has {summary}")
     if leaving and not flags.no_block:
         _await_first_steps(client, machine["id"], leaving)
         waiting.for_moves(client, wait_of(flags), dict.fromkeys(leaving, str(machine["id"])))
@@ -108,8 +109,9 @@ def _await_first_steps(client: Client, machine_id: str, names: Sequence[str]) ->
     """Give the scheduler a moment to notice the new metadata, and to take the units away."""
     deadline = waiting.Deadline(client, waiting.Wait(_NOTICE_ATTEMPTS))
     for name in names:
-        while (client.unit(name) or {}).get("machineID") == machine_id and deadline.pause():
-            pass
+        while (client.unit(name) or {}).get("machineID") == machine_id:
+            if not deadline.pause():  # The time is up.
+                break
 
 
 def _warn_of_moves(client: Client, machine_id: str, new: Mapping[str, str]) -> list[str]:

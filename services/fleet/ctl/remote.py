@@ -30,13 +30,14 @@ _MAX_POLL_LINES = 2000
 
 def status(client: Client, flags: Arguments) -> int:
     """Print `systemctl status` for units, from each machine that has them."""
-    for count, argument in enumerate(flags.args):
+    for position, argument in enumerate(flags.args):
         unit = _require_unit(client, argument)
         machines = _machines(client, unit)
         if not machines:
             raise FleetError(f"Unit {unit['name']} does not appear to be loaded.")
         for machine_id in machines:
-            if count or machine_id != machines[0]:
+            is_first = position == 0 and machine_id == machines[0]
+            if not is_first:
                 print()
             _print_cause(client, unit["name"], machine_id)
             argv = list(systemctl.command("status", "-l", unit["name"]))
@@ -55,7 +56,9 @@ def journal(client: Client, flags: Arguments) -> int:
     machines = _machines(client, unit)
     if flags.machine:
         machines = [
-            found for found in machines if found == find_machine(client, flags.machine)["id"]
+            candidate
+            for candidate in machines
+            if candidate == find_machine(client, flags.machine)["id"]
         ]
     if not machines or unit.get("currentState", "inactive") == "inactive":
         raise FleetError(f"Unit {name} does not appear to be running.")
@@ -67,14 +70,14 @@ def journal(client: Client, flags: Arguments) -> int:
     argv = ["sudo"] if flags.sudo else []
     argv += ["journalctl", "--unit", name, "--no-pager", "-n", str(flags.lines)]
     argv += ["--output", flags.output, *(["-f"] if flags.follow else [])]
-    worst = 0
+    worst_status = 0
     for machine_id in machines:
         if len(machines) > 1:
             print(f"-- {machine_label_for(client, machine_id)} --")
         _print_cause(client, name, machine_id)
         via_api = partial(_journal_via_api, client, flags, name, machine_id)
-        worst = max(worst, _on_machine(client, flags, machine_id, argv, via_api))
-    return worst
+        worst_status = max(worst_status, _on_machine(client, flags, machine_id, argv, via_api))
+    return worst_status
 
 
 def _print_cause(client: Client, name: str, machine_id: str) -> None:
@@ -108,9 +111,8 @@ def shell(client: Client, flags: Arguments) -> int:
     if not host:
         raise FleetError("Could not determine address of machine.")
     options = ["-A"] if flags.forward_agent else []
-    return ssh.run(
-        [*ssh.command(flags.options, *ssh.address(host, flags.ssh_port), options), *argv]
-    )
+    host_name, port = ssh.address(host, flags.ssh_port)
+    return ssh.run([*ssh.command(flags.options, host_name, port, options), *argv])
 
 
 def fd_forward(flags: Arguments) -> int:
@@ -147,10 +149,11 @@ def _on_machine(
     host = client.machines_by_id[machine_id].get("primaryIP")
     if not host:
         return via_api()
+    host_name, port = ssh.address(host, flags.ssh_port)
     # Pass -n, because a calling script may be looping over its stdin.
-    target = (*ssh.address(host, flags.ssh_port), ("-n",))
+    ssh_argv = partial(ssh.command, flags.options, host_name, port, ("-n",))
     command = shlex.join(argv)
-    exit_status = ssh.run([*ssh.command(flags.options, *target, silent=True), command])
+    exit_status = ssh.run([*ssh_argv(silent=True), command])
     if exit_status not in ssh.CONNECT_FAILURES:
         return exit_status
     try:
@@ -158,7 +161,7 @@ def _on_machine(
     except ApiError as error:
         if error.code == _FORBIDDEN:
             raise
-        return ssh.run([*ssh.command(flags.options, *target), command])
+        return ssh.run([*ssh_argv(), command])
 
 
 def _status_via_api(client: Client, name: str, machine_id: str) -> int:
@@ -196,14 +199,22 @@ def find_machine(client: Client, text: str) -> Json:
     """
     machine_id, _, address = text.partition("/")
     machine_id = machine_id.removesuffix("...")
-    found = [m for m in client.machines() if m["id"].startswith(machine_id) and machine_id]
-    found = found or [m for m in client.machines() if m.get("primaryIP") == (address or text)]
-    if len(found) != 1:
-        what = "found more than one machine" if found else "machine does not exist or is down"
+    matches = [
+        machine
+        for machine in client.machines()
+        if machine_id and machine["id"].startswith(machine_id)
+    ]
+    if not matches:
+        wanted_ip = address or text
+        matches = [
+            machine for machine in client.machines() if machine.get("primaryIP") == wanted_ip
+        ]
+    if len(matches) != 1:
+        what = "found more than one machine" if matches else "machine does not exist or is down"
         raise FleetError(
             f"Unable to proceed: {what}: {text}", command="fleetctl list-machines --full"
         )
-    return found[0]
+    return matches[0]
 
 
 def _require_unit(client: Client, argument: str) -> Json:
@@ -245,7 +256,8 @@ def _host_of_unit(client: Client, argument: str) -> str:
     unit = _require_unit(client, argument)
     if is_global(unit):
         raise FleetError("Unable to proceed: global units unsupported", "specify a machine instead")
-    return str(client.machines_by_id.get(unit.get("machineID", ""), {}).get("primaryIP") or "")
+    machine = client.machines_by_id.get(unit.get("machineID", ""), {})
+    return str(machine.get("primaryIP") or "")
 
 
 def _forward(path: str, incoming: int = 0, outgoing: int = 1) -> None:
@@ -267,4 +279,5 @@ def _forward(path: str, incoming: int = 0, outgoing: int = 1) -> None:
                 if not data:
                     return
                 while data:
-                    data = data[os.write(outgoing, data) :]
+                    written = os.write(outgoing, data)
+                    data = data[written:]

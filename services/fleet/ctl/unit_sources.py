@@ -92,11 +92,11 @@ def _plan_submissions(
     # So read those templates too. A unit without a template is in `known` already.
     templates = {template_of[name] or name for name, unit in known.items() if unit is None}
     known.update(client.cache.units(templates - known.keys()))
-    found = [
+    plans = [
         _plan_submission(known, argument, command, replace, unsettled)
         for argument in dict.fromkeys(arguments)
     ]
-    return [unit for unit in found if unit is not None]
+    return [plan for plan in plans if plan is not None]
 
 
 def _template(name: str) -> str | None:
@@ -197,15 +197,15 @@ def _read(path: Path, name: str) -> str:
     except OSError as error:
         raise FleetError(f"{path}: cannot be read: {error.strerror}") from error
     try:
-        found = units.unit(name, textfile.decode(data, str(path), FleetError), source=True)
+        unit = units.unit(name, textfile.decode(data, str(path), FleetError), source=True)
     except units.UnitError as error:
         where = f"{path}:{error.line}" if error.line else str(path)
         raise FleetError(f"{where}: {error.message}", error.hint) from error
-    for warning in units.lint(units.parse(found.contents)):
+    for warning in units.lint(units.parse(unit.contents)):
         print(f"WARNING: Unit {name}: {warning}", file=sys.stderr)
-    if advice := etcdctl_hint.hint(found.contents, _environment_file):
+    if advice := etcdctl_hint.hint(unit.contents, _environment_file):
         print(f"WARNING: Unit {name}: {advice}", file=sys.stderr)
-    return found.contents
+    return unit.contents
 
 
 def _environment_file(path: str) -> str | None:

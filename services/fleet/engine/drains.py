@@ -33,21 +33,21 @@ REASON = "its machine is being drained"
 def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainReport:
     """Begin the moves that can begin now, and return what is left on the machine."""
     cluster = scheduler.cluster
-    found: dict[str, RemainingUnit] = {}
+    remaining: dict[str, RemainingUnit] = {}
     with cluster.reservations() as reservations:
         draining = _Draining(scheduler, host, drain, reservations)
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
-            if job.unit.name not in found and not job.unit.requirements.is_global:
-                found |= {unit.name: unit for unit in draining.advance(job)}
+            if job.unit.name not in remaining and not job.unit.requirements.is_global:
+                remaining |= {unit.name: unit for unit in draining.advance(job)}
     for name, job in host.departed.items():
-        if name not in found and moves.is_moving(cluster, job):
-            found[name] = RemainingUnit(name, Progress.MOVING, _arrival(job))
+        if name not in remaining and moves.is_moving(cluster, job):
+            remaining[name] = RemainingUnit(name, Progress.MOVING, _arrival(job))
     # A machine may keep running a unit that the registry lacks, as after etcd was restored from an
     # older backup. The engine cannot move such a unit.
     for name in host.machine.kept:
         reason = "the machine keeps it against the registry: see `fleetctl recover`"
-        found[name] = RemainingUnit(name, Progress.STAYING, reason)
-    units = tuple(found[name] for name in sorted(found))
+        remaining[name] = RemainingUnit(name, Progress.STAYING, reason)
+    units = tuple(remaining[name] for name in sorted(remaining))
     return DrainReport(host.machine.id, drain.id, units, dict(host.interruptions))
 
 
@@ -132,8 +132,9 @@ class _Draining:
                 stops_first = job in move.stopping_first
                 if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
                     return f"it waits until {sibling.unit.name} is up"
-        # An agent lets a running job finish before it stops it. One of base 2027-01-04 does so only
-        # for a timer's job, and an earlier one, which reports no `last_run` of timers, never does.
+        # A current agent lets a running job finish before it stops it, but older agents may cut it
+        # short, so the drain waits for such jobs itself. An agent of base 2027-01-04 spares only a
+        # timer's job. An earlier one, which reports no `last_run` of timers, spares none.
         at_risk = [job for job in move.group if job.unit.requirements.run_once]
         for timer, job in moves.timer_jobs(move.group):
             timer_state = timer.states.get(self._host.machine.id)
@@ -203,7 +204,7 @@ def _arrival(job: Job) -> str:
     if job.holder is None:
         return "it waits for a machine"
     state = job.states.get(job.holder.machine.id)
-    cause = state and failures.cause(state)
+    cause = failures.cause(state) if state else ""
     return f"it is starting on {_short(job.holder)}" + (f": {cause}" if cause else "")
 
 

@@ -86,10 +86,10 @@ def redirect(
     """Take a group that is on its way from `host` to `target`, which may be its source."""
     cluster = scheduler.cluster
     source = _source_of(scheduler, group)
-    others = [member for member in group if not moves.old_hosts(cluster, member)]
-    move = moves.between(cluster, others, host, target)
+    without_old_copy = [member for member in group if not moves.old_hosts(cluster, member)]
+    move = moves.between(cluster, without_old_copy, host, target)
     for member in group:
-        if member not in others:
+        if member not in without_old_copy:
             where = "it kept running there" if member.is_wanted_on(target) else "it was moved there"
             scheduler.place(member, target, f"{where}, because {reason}")
             scheduler.unassign(member, host, reason)
@@ -116,7 +116,8 @@ def _redirect_on_failure(
     failure = moves.failure_of(job, host)
     down_on_source = [m for m in group if m.is_wanted_on(source) and not m.is_serving(source)]
     would_lose_copy = any(member.is_serving(host) for member in down_on_source)
-    if not is_overdue and (failure is None or job in down_on_source or would_lose_copy):
+    should_wait = failure is None or job in down_on_source or would_lose_copy
+    if should_wait and not is_overdue:
         return False
     failure = failure or Failure("did not come up in time", machine_id)
     reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
@@ -137,7 +138,7 @@ def _source_of(scheduler: Scheduler, group: list[Job]) -> MachineRecord | None:
         if job.source:
             return job.source
         if old_hosts := moves.old_hosts(scheduler.cluster, job):
-            return max(old_hosts, key=job.is_serving)
+            return max(old_hosts, key=job.is_serving)  # Prefer one on which it is healthy.
     return None
 
 
@@ -148,9 +149,10 @@ def _finish(scheduler: Scheduler, group: list[Job], host: MachineRecord) -> None
     for member in group:
         cluster.clear_deadline(member.unit.name)
         cluster.set_source(member, None)
-        for old in moves.old_hosts(cluster, member) if member.has_one_version else ():
-            followers = map(cluster.jobs.__getitem__, cluster.followers.get(member.unit.name, ()))
-            for follower in followers:
+        old_hosts = moves.old_hosts(cluster, member) if member.has_one_version else ()
+        for old in old_hosts:
+            for name in cluster.followers.get(member.unit.name, ()):
+                follower = cluster.jobs[name]
                 if follower.holder is old and follower.destination and follower.is_placed:
                     _stop(scheduler, follower, old, reason)
         for other in cluster.hosts_of(member):
@@ -164,8 +166,10 @@ def _stop(scheduler: Scheduler, job: Job, host: MachineRecord, reason: str) -> N
     A unit that has ended by itself says nothing about the next machine, and a failed sidekick must
     not hold its group back. Such a unit gets no source, so its move ends with its placement.
     """
-    has_ended = (state := job.states.get(host.machine.id)) and state.active == "inactive"
-    is_excused = moves.failure_of(job, host) and (has_ended or job.unit.requirements.machine_of)
+    state = job.states.get(host.machine.id)
+    has_ended = state is not None and state.active == "inactive"
+    is_sidekick = bool(job.unit.requirements.machine_of)
+    is_excused = moves.failure_of(job, host) and (has_ended or is_sidekick)
     if job.source is None and not is_excused:
         scheduler.cluster.set_source(job, host)
     scheduler.cluster.clear_deadline(job.unit.name)
