@@ -90,7 +90,8 @@ class Engine:
         rolling updates and rebalancing. Conflicts, timers and deadlines go back into the `feed`
         after a delay, and so cause further events.
         """
-        cluster = self.cluster = ClusterState()
+        cluster = ClusterState()
+        self.cluster = cluster
         log.info("this engine is now the leader")
         self._metrics.set("fleet_engine_leader_start_time", time.time())
         unlabelled = architecture.Unlabelled()

@@ -116,7 +116,8 @@ class MachineIndex:
         index = host.index
         self._least_loaded[index] = heap_entry(host.load, index)
         self._most_loaded[index] = heap_entry(-host.load, index)
-        for key in self._ranked if capacity_freed else self._bin_packing_keys:
+        affected_keys = self._ranked if capacity_freed else self._bin_packing_keys
+        for key in affected_keys:
             scheduling_class, _, spread = key
             if scheduling_class.matches_metadata(metadata):
                 value = metadata.get(spread, "") if spread else ""
@@ -147,17 +148,18 @@ class MachineIndex:
         if not spread:
             return self._best(key, "", excluded, apart)
         group = self._spread(template, spread)
-        found: list[tuple[MachineRecord, int]] = []
+        chosen: list[tuple[MachineRecord, int]] = []
 
         def fits(value_index: int) -> Feasibility:
             result = self._best(key, group.values[value_index], excluded, apart)
             if result is None:
+                # If hosts are left in the ranking, they were skipped only for this lookup.
                 return NOT_NOW if len(self._ranking(key, group.values[value_index])) else NO
-            found.append(result)
+            chosen.append(result)
             return YES
 
-        group.ranking(key).first(fits)
-        return found[0] if found else None
+        group.ranking(key).first(fits)  # It stops at the first value that has a host.
+        return chosen[0] if chosen else None
 
     def _best(
         self, key: Key, value: str, excluded: frozenset[int] | set[int], apart: str
@@ -165,13 +167,13 @@ class MachineIndex:
         """Like `best_host`, among the hosts that have one `value` of the `Spread=` key."""
         scheduling_class, ports, _ = key
         hosts = self.hosts
-        taken = [self.ports[port] for port in ports if port in self.ports] if ports else ()
+        port_users = [self.ports[port] for port in ports if port in self.ports] if ports else ()
         passed_over: list[MachineRecord] = []
 
         def is_feasible(host: MachineRecord) -> bool:
             if host.infeasible_reason(scheduling_class):
                 return False
-            return not (taken and any(host.index in users for users in taken))
+            return not (port_users and any(host.index in users for users in port_users))
 
         def fits(index: int) -> Feasibility:
             """`NOT_NOW` skips a host in this lookup, and `NO` drops it until it is offered."""
@@ -189,8 +191,8 @@ class MachineIndex:
             return YES if is_feasible(host) else NO
 
         ranking = self._ranking(key, value)
-        found = ranking.first(fits)
-        best = None if found is None else hosts[found]
+        best_index = ranking.first(fits)
+        best = None if best_index is None else hosts[best_index]
         # A host that was passed over can still win: if no other fits, if the best one has an
         # instance too, or if it has a higher affinity score.
         if passed_over and (best is None or apart in best.instances or scheduling_class.affinities):
@@ -201,7 +203,8 @@ class MachineIndex:
     def _spread(self, template: str, spread: str) -> SpreadCounts:
         group = self._spreads.get((template, spread))
         if group is None:
-            group = self._spreads[template, spread] = SpreadCounts()
+            group = SpreadCounts()
+            self._spreads[template, spread] = group
             for host in self.hosts:
                 group.index_of(host.machine.metadata.get(spread, ""))
         return group
@@ -219,7 +222,8 @@ class MachineIndex:
             if spread:
                 hosts = [host for host in hosts if host.machine.metadata.get(spread, "") == value]
             members = [host.index for host in hosts if not host.infeasible_reason(scheduling_class)]
-            ranking = rankings[value] = Ranking(self._entry_function(scheduling_class), members)
+            ranking = Ranking(self._entry_function(scheduling_class), members)
+            rankings[value] = ranking
             if scheduling_class.pack:
                 self._bin_packing_keys.add(key)
             self._built_sizes[key] = self._built_sizes.get(key, 0) + len(members)

@@ -17,7 +17,8 @@ KEEP_FINISHED_S = 3600.0
 
 def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     """Return the decisions that bring the goals closer. Call it after each batch of events."""
-    if not (cluster.ready and (cluster.goals or cluster.drained or cluster.unsaved_origins)):
+    has_work = cluster.goals or cluster.drained or cluster.unsaved_origins
+    if not cluster.ready or not has_work:
         return ()
     scheduler = Scheduler(cluster)
     decisions: list[GoalDecision] = []
@@ -41,15 +42,16 @@ def pursue(cluster: ClusterState) -> tuple[Decision | GoalDecision, ...]:
     # exception is a goal whose step has been decided, but has not been read back from etcd yet.
     cluster.index_updates()
     goals = [goal for _, goal in sorted(cluster.goals.items())]
-    revisions = {subject: revision for subject, (revision, _) in cluster.decided.items()}
-    in_step = {goal.id for goal in goals if revisions.get(goal.id) == goal.revision}
-    advance([goal for goal in goals if goal.id in in_step])
+    decided_at = {subject: revision for subject, (revision, _) in cluster.decided.items()}
+    awaiting_read_back = {goal.id for goal in goals if decided_at.get(goal.id) == goal.revision}
+    advance([goal for goal in goals if goal.id in awaiting_read_back])
     for machine_id, host in cluster.drained.items():
         if drain := host.machine.drain:
             decide(machine_id, 0, drains.advance(scheduler, host, drain))
             scheduler.settle()
-    advance([goal for goal in goals if goal.id not in in_step])
-    origins, cluster.unsaved_origins = cluster.unsaved_origins, {}
+    advance([goal for goal in goals if goal.id not in awaiting_read_back])
+    origins = cluster.unsaved_origins
+    cluster.unsaved_origins = {}
     return *origins.values(), *scheduler.decisions, *decisions
 
 

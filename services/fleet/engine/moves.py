@@ -73,8 +73,12 @@ def plan(
     group = group_of(cluster, job)
     if not force and (reason := reason_to_stay(cluster, group)):
         return reason
-    found = find_target(cluster, group, source, target)
-    return found if isinstance(found, str) else between(cluster, group, source, found)
+    target_or_reason = find_target(cluster, group, source, target)
+    return (
+        target_or_reason
+        if isinstance(target_or_reason, str)
+        else between(cluster, group, source, target_or_reason)
+    )
 
 
 def between(
@@ -95,8 +99,11 @@ def reason_to_await_volumes(group: list[Job]) -> str:
     """Return which unit may turn out to have data, or "". Its start reveals its image's volumes."""
     for job in group:
         if job.unit.requirements.data is Data.AS_IMAGE and job.holder and job.starting:
-            found = job.assignments[job.holder.machine.id]
-            is_launched = (found.hash, found.desired) == (job.unit.hash, JobState.LAUNCHED)
+            assignment = job.assignments[job.holder.machine.id]
+            is_launched = (assignment.hash, assignment.desired) == (
+                job.unit.hash,
+                JobState.LAUNCHED,
+            )
             if is_launched and failure_of(job, job.holder) is None:
                 return f"{job.unit.name} is starting, and its image may have volumes"
     return ""
@@ -141,8 +148,12 @@ def awaited_sibling(cluster: ClusterState, job: Job, *, until_up: bool = False) 
 
 def is_moving(cluster: ClusterState, job: Job) -> bool:
     """Return whether an old copy of a unit is stopping, or a new copy has yet to get healthy."""
-    if job.source is not None and (job.holder.alive if job.holder else job.pending_key is None):
-        return True
+    if job.source is not None:
+        # It has stopped on its source. The move goes on unless the unit is stuck: its new machine
+        # is down, or it has none and waits in a pending queue.
+        goes_on = job.holder.alive if job.holder else job.pending_key is None
+        if goes_on:
+            return True
     if job.holder is None or not job.holder.alive or not job.should_be_scheduled:
         return False
     if any(_is_stopping(job, host) for host in cluster.hosts_of(job)):
@@ -267,22 +278,27 @@ def find_target(
     has failed and no machine is found, the reason is that of the last failure.
     """
     pins = dict(_pins(cluster, group))
+    # The group is pinned to where it is, to an unknown machine, or to several machines.
     if source in pins or None in pins or len(pins) > 1:
         return pins.get(source) or next(iter(pins.values()))
     failed = {machine_id: why for job in group for machine_id, why in job.failed_moves.items()}
-    taken = {*failed, *(machine_id for job in group for machine_id in job.assignments)}
-    taken |= {job.source.machine.id for job in group if job.source}
+    ruled_out = {*failed, *(machine_id for job in group for machine_id in job.assignments)}
+    ruled_out |= {job.source.machine.id for job in group if job.source}
     if len(failed) < MAX_ATTEMPTS:
         required = next(iter(pins), wanted)
-        hosts = (required,) if required else _candidates(cluster, group, source, taken)
+        hosts = (required,) if required else _candidates(cluster, group, source, ruled_out)
         for host in hosts:
-            if host.machine.id not in taken and _fits(cluster, group, host):
+            if host.machine.id not in ruled_out and _fits(cluster, group, host):
                 return host
     if failed:
         return list(failed.values())[-1]
     # Explain the failure by the unit that fits on the fewest machines.
     others = [host for host in cluster.hosts.values() if host is not source]
-    hardest = min(group, key=lambda job: sum(not cluster.infeasible_reason(h, job) for h in others))
+
+    def fitting_machines(job: Job) -> int:
+        return sum(not cluster.infeasible_reason(host, job) for host in others)
+
+    hardest = min(group, key=fitting_machines)
     reason = f"no other machine fits {hardest.unit.name}"
     if details := infeasible_reasons(cluster, hardest):
         reason += f": {', '.join(details)}"

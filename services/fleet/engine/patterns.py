@@ -66,7 +66,8 @@ class Patterns:
         users.add(user)
         if not is_new:
             return
-        stem = _stem(_GLOB_CHARACTERS.split(pattern, maxsplit=1)[0])
+        before_wildcard = _GLOB_CHARACTERS.split(pattern, maxsplit=1)[0]
+        stem = _stem(before_wildcard)
         self._patterns.setdefault(stem, set()).add(pattern)
         groups = [self._names.get(stem, set())] if stem else list(self._names.values())
         match = _compiled(pattern).match

@@ -45,14 +45,14 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
     its target, so that the next group cannot count on the same capacity.
     """
     host = view.host(intent.machine)
-    found: dict[str, str] = {}
+    reasons: dict[str, str] = {}
     if not host.alive:
         return {}
     view.set_machine(replace(host.machine, metadata=intent.metadata))
     held = [view.jobs[name] for name in sorted(host.jobs) if view.jobs[name].holder is host]
     with view.reservations() as reservations:
         for job in held:
-            if job.unit.name in found or not Scheduler(view).eviction_reason(job, host):
+            if job.unit.name in reasons or not Scheduler(view).eviction_reason(job, host):
                 continue
             if moves.reason_to_stay(view, moves.group_of(view, job)):
                 continue
@@ -60,8 +60,8 @@ def _of_metadata(view: ClusterState, intent: MetadataRequest) -> dict[str, str]:
             for member in moves.group_of(view, job):
                 if isinstance(move, str):
                     # No machine fits, and `move` says why. That interrupts only a unit that is up.
-                    found[member.unit.name] = move if member.is_serving(host) else ""
+                    reasons[member.unit.name] = move if member.is_serving(host) else ""
                 else:
-                    found[member.unit.name] = moves.interruption(move, member)
+                    reasons[member.unit.name] = moves.interruption(move, member)
                     reservations.add(move.target, member)
-    return found
+    return reasons

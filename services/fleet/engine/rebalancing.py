@@ -101,11 +101,7 @@ class _Planner:
         self._reservations = reservations
         hosts = sorted(cluster.hosts.values(), key=lambda host: host.machine.id)
         self._held = {
-            host: [
-                job
-                for job in map(cluster.jobs.__getitem__, sorted(host.jobs))
-                if job.holder is host
-            ]
+            host: _held_by(cluster, host)
             for host in hosts
             if host.alive and not host.machine.cordoned
         }
@@ -163,6 +159,11 @@ class _Planner:
         self._moves[job.unit.name] = PlannedMove(
             job.unit.name, _id(move.source), _id(move.target), reason
         )
+
+
+def _held_by(cluster: ClusterState, host: MachineRecord) -> list[Job]:
+    jobs = (cluster.jobs[name] for name in sorted(host.jobs))
+    return [job for job in jobs if job.holder is host]
 
 
 def _id(host: MachineRecord) -> str:

@@ -237,7 +237,9 @@ class Job:
 
         An assignment that tells a machine to release the unit has the hash "".
         """
-        return all(found.hash in ("", self.unit.hash) for found in self.assignments.values())
+        return all(
+            assignment.hash in ("", self.unit.hash) for assignment in self.assignments.values()
+        )
 
     def is_wanted_on(self, host: MachineRecord) -> bool:
         """Return whether a live machine has the unit, and has not been told to release it."""

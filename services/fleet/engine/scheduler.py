@@ -84,7 +84,8 @@ class Scheduler:
     def apply(self, event: Event) -> tuple[Decision, ...]:
         match event:
             case UnitSet(unit):
-                self.on_unit_set(unit).revision = event.revision
+                job = self.on_unit_set(unit)
+                job.revision = event.revision
             case UnitGone(name):
                 if name in self.cluster.jobs:
                     job = self.cluster.jobs[name]
@@ -128,7 +129,8 @@ class Scheduler:
             if self.queue:
                 self.reconcile(self.queue.popleft())
             else:
-                self.retry_pending_on(self.freed.pop(next(iter(self.freed))))
+                first_freed = next(iter(self.freed))
+                self.retry_pending_on(self.freed.pop(first_freed))
 
     def mark_freed(self, host: MachineRecord) -> None:
         """Schedule a retry of the pending units on `host` for the end of this step."""
@@ -228,9 +230,8 @@ class Scheduler:
             # The unit is destroyed, but machines still have it. Track it until they release it.
             job = cluster.add_job(Unit(event.unit, ""))
             job.gone = True
-        for machine_id in [
-            other_id for other_id in job.assignments if other_id not in event.assignments
-        ]:
+        obsolete = [other_id for other_id in job.assignments if other_id not in event.assignments]
+        for machine_id in obsolete:
             cluster.remove_assignment(cluster.hosts[machine_id], job)
         for machine_id, assignment in event.assignments.items():
             cluster.add_assignment(cluster.host(machine_id), job, assignment)
@@ -383,9 +384,11 @@ class Scheduler:
                 if (has_data or job.failed_moves) and reason == _WRONG_METADATA:
                     return False
             else:
-                starts_first = job in move.starting_first
-                is_follower = bool(requirements.machine_of)
-                if (starts_first and job.is_serving(host)) or not (starts_first or is_follower):
+                if job in move.starting_first:
+                    is_handed_over = job.is_serving(host)
+                else:
+                    is_handed_over = not requirements.machine_of
+                if is_handed_over:
                     handover.begin(self, move, reason)
                     return True
         self.unassign(job, host, reason, graceful=True)
@@ -409,8 +412,8 @@ class Scheduler:
         ):
             return False
         for other in moves.old_hosts(self.cluster, job):
-            found = job.assignments[other.machine.id]
-            if (found.hash, found.desired) == (target.hash, target.desired):
+            old_assignment = job.assignments[other.machine.id]
+            if (old_assignment.hash, old_assignment.desired) == (target.hash, target.desired):
                 self.place(job, other, "it kept running there")
                 return True
         if moves.old_hosts(self.cluster, job) or state is None or state.active not in UP:
@@ -593,13 +596,15 @@ class Scheduler:
         target = job.destination
         job.destination = None
         if target is None or target is source or cluster.infeasible_reason(target, job):
-            found = moves.find_target(cluster, [job], source) if source else ""
-            target = None if isinstance(found, str) or target is source else found
+            # A string in place of a machine means that there is none. A unit whose destination is
+            # its source is to return there, so it takes no other machine.
+            other = moves.find_target(cluster, [job], source) if source else ""
+            target = None if isinstance(other, str) or target is source else other
         if target is not None:
             self.place(job, target, "it was moved there")
         elif source is not None and moves.can_return(cluster, job, source):
-            failure = next(reversed(job.failed_moves.values()), "no other machine fits it")
-            self.place(job, source, f"it has returned there, because {failure}")
+            last_failure = next(reversed(job.failed_moves.values()), "no other machine fits it")
+            self.place(job, source, f"it has returned there, because {last_failure}")
         else:
             cluster.set_source(job, None)
             return False
@@ -678,9 +683,8 @@ class Scheduler:
         """
         assignment = job.assignment
         current = job.assignments.get(machine_id)
-        if assignment.desired is JobState.LAUNCHED and (
-            current is None or current.desired is not assignment.desired
-        ):
+        is_launched_already = current is not None and current.desired is JobState.LAUNCHED
+        if assignment.desired is JobState.LAUNCHED and not is_launched_already:
             for name in job.unit.requirements.after:
                 peer = self.cluster.jobs.get(name)
                 if peer and peer.starting and not self.cluster.comes_after(name, job.unit.name):

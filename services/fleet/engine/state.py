@@ -87,7 +87,8 @@ class ClusterState:
     def add_job(self, unit: Unit) -> Job:
         """Add a new unit and index its references to other units."""
         name = unit.name
-        job = self.jobs[name] = Job(unit, self._patterns.add_name(name))
+        job = Job(unit, self._patterns.add_name(name))
+        self.jobs[name] = job
         prefix, _, rest = name.partition("@")
         if rest:
             unit_type = rest.rpartition(".")[2]
@@ -110,7 +111,8 @@ class ClusterState:
         # A glob of the job may match its own name, as `Conflicts=web@*` does in `web@1`. Indexing
         # would count that match on each host of the job, and `add_to_host` would count it again.
         # So the assignments are hidden during the indexing.
-        assignments, job.assignments = job.assignments, {}
+        assignments = job.assignments
+        job.assignments = {}
         self._index_references(job)
         job.assignments = assignments
         for host in hosts:
@@ -212,7 +214,8 @@ class ClusterState:
         )
         job.scheduling_class = self._classes.get(parts)
         if job.scheduling_class is None:
-            job.scheduling_class = self._classes[parts] = SchedulingClass(*parts)
+            job.scheduling_class = SchedulingClass(*parts)
+            self._classes[parts] = job.scheduling_class
         return job.scheduling_class
 
     def conflicting_jobs(self, job: Job) -> list[Job]:
@@ -221,9 +224,9 @@ class ClusterState:
         named = job.unit.requirements.conflicts
         if not named and name not in self._exact:
             return []
-        found = [self.jobs[other] for other in named if other in self.jobs and other != name]
-        found += [self.jobs[other] for other in self._exact.get(name, ()) if other != name]
-        return found
+        conflicting = [self.jobs[other] for other in named if other in self.jobs and other != name]
+        conflicting += [self.jobs[other] for other in self._exact.get(name, ()) if other != name]
+        return conflicting
 
     def mutual_replacement(self, job: Job) -> str:
         """Return the name of a placed unit that replaces `job` and is replaced by it, or "".
@@ -249,14 +252,14 @@ class ClusterState:
 
     def comes_after(self, name: str, other: str) -> bool:
         """Return whether `name` is ordered after `other` by `After=`, directly or transitively."""
-        known = {name}
-        new = [name]
-        while new and other not in known:
-            job = self.jobs.get(new.pop())
-            peers = set(job.unit.requirements.after) - known if job else set()
-            known |= peers
-            new += peers
-        return other in known
+        reached = {name}
+        to_visit = [name]
+        while to_visit and other not in reached:
+            job = self.jobs.get(to_visit.pop())
+            peers = set(job.unit.requirements.after) - reached if job else set()
+            reached |= peers
+            to_visit += peers
+        return other in reached
 
     # Origins
 
@@ -267,7 +270,9 @@ class ClusterState:
     def home_of(self, job: Job) -> MachineRecord | None:
         """Return the host with the data of a unit, or with that of a unit which follows it."""
         names = (job.unit.name, *self.followers.get(job.unit.name, ()))
-        for name in filter(self.homes.__contains__, names):
+        for name in names:
+            if name not in self.homes:
+                continue
             if self.jobs[name].should_be_scheduled and self.has_local_data(self.jobs[name]):
                 return self.homes[name]
         return None
@@ -301,8 +306,10 @@ class ClusterState:
 
     def _note_origin(self, job: Job) -> None:
         name = job.unit.name
-        ids = (host.machine.id if host else "" for host in (self.homes.get(name), job.source))
-        self.unsaved_origins[name] = Origin(name, *ids)
+        home = self.homes.get(name)
+        home_id = home.machine.id if home else ""
+        source_id = job.source.machine.id if job.source else ""
+        self.unsaved_origins[name] = Origin(name, home_id, source_id)
 
     # Goals and deadlines
 
@@ -314,8 +321,9 @@ class ClusterState:
 
     def remove_goal(self, goal_id: str) -> None:
         goal = self.goals.pop(goal_id, None)
-        for unit in goal.units if isinstance(goal, Update) else ():
-            self.clear_deadline(f"{goal_id}/{unit.name}")
+        if isinstance(goal, Update):
+            for unit in goal.units:
+                self.clear_deadline(f"{goal_id}/{unit.name}")
         self.decided.pop(goal_id, None)
         self.clear_deadline(goal_id)
         self.index_updates()
@@ -330,7 +338,8 @@ class ClusterState:
         deadline = self._deadlines.get(subject)
         if deadline is None or deadline.stage != stage:
             self._overdue.discard(subject)
-            deadline = self._deadlines[subject] = DeadlinePassed(subject, stage, seconds)
+            deadline = DeadlinePassed(subject, stage, seconds)
+            self._deadlines[subject] = deadline
             self.new_deadlines.append(deadline)
         return subject in self._overdue
 
@@ -349,9 +358,8 @@ class ClusterState:
         """Return the host with this ID. An unknown machine is added and marked as down."""
         host = self.hosts.get(machine_id)
         if host is None:
-            host = self.hosts[machine_id] = MachineRecord(
-                len(self._index.hosts), FleetMachine(machine_id)
-            )
+            host = MachineRecord(len(self._index.hosts), FleetMachine(machine_id))
+            self.hosts[machine_id] = host
             self._index.add_host(host)
             self._by_short_id.setdefault(machine_id[:SHORT_ID_LENGTH], machine_id)
         return host
@@ -463,7 +471,10 @@ class ClusterState:
         host.account(resources, job.unit.requirements.resources, sign)
         for port in resources.ports:
             users = self._index.ports.setdefault(port, set())
-            (users.add if sign > 0 else users.discard)(host.index)
+            if sign > 0:
+                users.add(host.index)
+            else:
+                users.discard(host.index)
 
     def _count_constraints(self, host: MachineRecord, job: Job, sign: int) -> None:
         """Add or subtract a unit in the host's counters for conflicts, templates and `Spread=`.

@@ -58,7 +58,10 @@ def advance(scheduler: Scheduler, goal: Update) -> GoalChange | None:
     """Return the next change of an update, or None if it has to wait."""
     updating = _Updating(scheduler, goal)
     if batch := goal.current:
-        return next(filter(None, map(updating.follow, batch)), None)
+        for unit in batch:
+            if change := updating.follow(unit):
+                return change
+        return None
     if failed := goal.failed:
         return updating.go_back(failed)
     return updating.go_on()
@@ -112,22 +115,22 @@ class _Updating:
     def _late_instances(self) -> list[UnitUpdate]:
         """Return a step for each instance that has been created from a file that is replaced."""
         steps = {unit.name: unit for unit in self._goal.units}
-        successors = {
+        successors = {  # The new file, by the template and the hash of the file that it replaces.
             (template(unit.name), unit.at_request.hash): unit.new.contents
             for unit in self._goal.units
             if unit.at_request and template(unit.name) in self._goal.templates
         }
         types = {(template(name), name.rpartition(".")[2]) for name in steps if "@" in name}
-        found = []
+        late = []
         for prefix, unit_type in sorted(types):
             for job in self._cluster.instances(f"{prefix}@.{unit_type}"):
                 step = steps.get(job.unit.name)
-                new = successors.get((prefix, job.unit.hash))
-                is_outdated = new not in (None, job.unit.contents) and not job.gone
-                if new and is_outdated and (step is None or step.phase in _PASSED):
-                    version = Version(new, job.unit.desired)
-                    found.append(UnitUpdate(job.unit.name, version, at_request=Wishes.of(job.unit)))
-        return found
+                new_contents = successors.get((prefix, job.unit.hash))
+                is_outdated = new_contents not in (None, job.unit.contents) and not job.gone
+                if new_contents and is_outdated and (step is None or step.phase in _PASSED):
+                    version = Version(new_contents, job.unit.desired)
+                    late.append(UnitUpdate(job.unit.name, version, at_request=Wishes.of(job.unit)))
+        return late
 
     def _is_overruled(self, unit: UnitUpdate) -> bool:
         """Return whether a unit was destroyed since the request, or given a file by hand."""
@@ -202,6 +205,7 @@ class _Updating:
             member.failed_moves.clear()
         old = Version(job.unit.contents, job.unit.desired, job.unit.finished)
         new = unit.new
+        # Apart from the file, has an operator asked for something else since the request?
         if unit.at_request and unit.at_request._replace(hash=job.unit.hash) != Wishes.of(job.unit):
             new = replace(new, desired=old.desired)  # Rule 3.
         if (new.contents, new.desired) == (old.contents, old.desired):
@@ -326,7 +330,8 @@ class _Updating:
         if handover.try_another_machine(self._scheduler, group, host, reason):
             return True
         is_needed = any(cluster.is_last_healthy_copy(member, old) for member in group)
-        if len(job.failed_moves) > 1 or is_needed or self._scheduler.eviction_reason(job, old):
+        tried_several = len(job.failed_moves) > 1
+        if tried_several or is_needed or self._scheduler.eviction_reason(job, old):
             return False
         handover.redirect(self._scheduler, group, host, old, reason)
         return True
@@ -485,7 +490,8 @@ class _Updating:
 
     def _fits_no_machine(self, job: Job) -> Failure:
         """Return the failure of a unit that no machine can take, with the first of the reasons."""
-        return Failure(_FITS_NO_MACHINE, cause="".join(infeasible_reasons(self._cluster, job)[:1]))
+        reasons = infeasible_reasons(self._cluster, job)
+        return Failure(_FITS_NO_MACHINE, cause=reasons[0] if reasons else "")
 
     # Helpers
 

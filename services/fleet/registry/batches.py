@@ -44,15 +44,16 @@ async def commit(changes: Sequence[Change], transact: Transact) -> Sequence[bool
     async def commit_group(group: Sequence[Change]) -> list[bool]:
         if await transact(group):
             return [True] * len(group)
-        return [False] if len(group) == 1 else [await transact([change]) for change in group]
+        if len(group) == 1:
+            return [False]
+        return [await transact([change]) for change in group]
 
     succeeded: list[bool] = []
     for independent in _runs(changes):
         pending = list(groups(independent))
         for start in range(0, len(pending), MAX_IN_FLIGHT):
-            for results in await until_first_error(
-                *map(commit_group, pending[start : start + MAX_IN_FLIGHT])
-            ):
+            concurrent = pending[start : start + MAX_IN_FLIGHT]
+            for results in await until_first_error(*map(commit_group, concurrent)):
                 succeeded += results
     return succeeded
 
@@ -77,20 +78,22 @@ def _runs(changes: Sequence[Change]) -> Iterator[list[Change]]:
 def groups(changes: Sequence[Change]) -> Iterator[list[Change]]:
     """Split changes into groups that each fit into one transaction."""
     group: list[Change] = []
-    guards = operations = size = 0
+    guards = 0
+    operations = 0
+    total_bytes = 0
     for change in changes:
         new_operations = len(change.puts) + len(change.deletes)
-        length = sum(len(value) for _, value in change.puts)
-        full = max(guards + len(change.guards), operations + new_operations) > MAX_TXN_OPS
-        if group and (full or size + length > MAX_TXN_BYTES):
+        new_bytes = sum(len(value) for _, value in change.puts)
+        too_many_ops = max(guards + len(change.guards), operations + new_operations) > MAX_TXN_OPS
+        if group and (too_many_ops or total_bytes + new_bytes > MAX_TXN_BYTES):
             yield group
             group = []
             guards = 0
             operations = 0
-            size = 0
+            total_bytes = 0
         group.append(change)
-        guards = guards + len(change.guards)
-        operations = operations + new_operations
-        size += length
+        guards += len(change.guards)
+        operations += new_operations
+        total_bytes += new_bytes
     if group:
         yield group

@@ -102,7 +102,7 @@ def place(decision: Placement) -> Change:
     put = (f"placed/{machine}/{name}", encode_assignment(decision.assignment, decision.reason))
     holder = f"holder/{name}"
     if decision.is_global:
-        return Change((), (put,))
+        return Change(puts=(put,))
     if previous == machine:  # The holder stays, and gets a changed assignment.
         return Change((Guard(holder, machine.encode()),), (put,))
     puts = (put, (holder, machine.encode()))
@@ -114,7 +114,8 @@ def place(decision: Placement) -> Change:
     # Way 3. The old assignment of an exclusive unit is deleted, so that the previous machine does
     # not resume the unit when it comes back.
     guards = Guard(holder, previous.encode()), Guard(f"machines/{previous}", exists=False)
-    return Change(guards, puts, (f"placed/{previous}/{name}",) if decision.exclusive else ())
+    deletes = (f"placed/{previous}/{name}",) if decision.exclusive else ()
+    return Change(guards, puts, deletes)
 
 
 def remove(decision: Removal) -> Change:
@@ -134,9 +135,8 @@ def remove(decision: Removal) -> Change:
     guards = [Guard(f"machines/{machine}", exists=False)]
     if decision.is_holder:
         guards.append(Guard(holder, machine.encode()))
-    return Change(
-        tuple(guards), (), (assignment_key, holder) if decision.is_holder else (assignment_key,)
-    )
+    deletes = (assignment_key, holder) if decision.is_holder else (assignment_key,)
+    return Change(tuple(guards), deletes=deletes)
 
 
 def release(name: str, machine: str, revision: int) -> tuple[Change, Change]:
@@ -150,8 +150,8 @@ def release(name: str, machine: str, revision: int) -> tuple[Change, Change]:
     keys = (assignment_key, f"states/{machine}/{name}")
     unchanged = Guard(assignment_key, revision=revision)
     return (
-        Change((unchanged, Guard(holder, machine.encode())), (), (*keys, holder)),
-        Change((unchanged,), (), keys),
+        Change((unchanged, Guard(holder, machine.encode())), deletes=(*keys, holder)),
+        Change((unchanged,), deletes=keys),
     )
 
 
@@ -169,7 +169,7 @@ def keep(unit: Unit, machine: str, lease: int, by_worker: bool = False) -> Chang
     value = encode_unit(unit)
     if by_worker:
         value = dump(load(value) | {"worker": True})
-    return Change((), ((kept_key(unit.name, machine), value),), (), lease)
+    return Change(puts=((kept_key(unit.name, machine), value),), lease=lease)
 
 
 def withdraw(name: str, machine: str) -> Change:
@@ -180,7 +180,7 @@ def withdraw(name: str, machine: str) -> Change:
 def answer(machine: str, request: str, text: bytes, lease: int) -> Change:
     """Build the transaction that responds to a request, if the requester is still waiting."""
     waiting = Guard(f"asked/{machine}/{request}", exists=True)
-    return Change((waiting,), ((f"answered/{request}", text),), (), lease)
+    return Change((waiting,), puts=((f"answered/{request}", text),), lease=lease)
 
 
 def initialize() -> Change:
@@ -196,10 +196,9 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     """
     key = kept_key(state.name, state.machine) if kept else f"placed/{state.machine}/{state.name}"
     return Change(
-        (Guard(key, exists=True),),
-        ((f"states/{state.machine}/{state.name}", dump(state.to_registry())),),
-        (),
-        lease,
+        guards=(Guard(key, exists=True),),
+        puts=((f"states/{state.machine}/{state.name}", dump(state.to_registry())),),
+        lease=lease,
     )
 
 
@@ -212,7 +211,7 @@ def join(machine: FleetMachine, lease: int) -> Change:
         **_present(hostname=machine.hostname, disk_full=machine.disk_full, kept=machine.kept),
         **_present(version=machine.version),
     }
-    return Change((), ((f"machines/{machine.id}", dump(fields)),), (), lease)
+    return Change(puts=((f"machines/{machine.id}", dump(fields)),), lease=lease)
 
 
 def put_unit(unit: Unit, revision: int | None = None) -> Change:
@@ -309,23 +308,27 @@ def default_metadata(
     machine is down, if it declares `key` itself, if `key` already has an override (even an empty
     one), or if either value is malformed.
     """
-    name = f"changed/{machine_id}"
-    own = items.get(f"machines/{machine_id}")
-    changed = items.get(name)
+    overrides_key = f"changed/{machine_id}"
+    registration = items.get(f"machines/{machine_id}")
+    changed = items.get(overrides_key)
     try:
         fields = load(changed.value) if changed and changed.value else {}
         overrides = fields.get("metadata", {})
-        if own is None or key in overrides or load(own.value or b"")["metadata"].get(key):
+        if registration is None or key in overrides:
+            return None
+        declared = load(registration.value or b"")["metadata"]
+        if declared.get(key):
             return None
         fields["metadata"] = {**overrides, key: value}
     except (ValueError, KeyError, TypeError, AttributeError):
         return None
-    guard = Guard(name, revision=changed.revision if changed else 0)
-    return Change((guard,), ((name, dump(fields)),))
+    guard = Guard(overrides_key, revision=changed.revision if changed else 0)
+    return Change((guard,), ((overrides_key, dump(fields)),))
 
 
 def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachine:
     address = fields["address"]
+    version = fields.get("version")
     return FleetMachine(
         machine_id,
         address if _ADDRESS.fullmatch(address) else "",
@@ -338,7 +341,7 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
         hostname=blank_controls(fields.get("hostname", "")),
         disk_full=bool(fields.get("disk_full")),
         kept=tuple(map(blank_controls, fields.get("kept", ()))),
-        version=version if isinstance(version := fields.get("version"), int) else 0,
+        version=version if isinstance(version, int) else 0,
     )
 
 

@@ -52,7 +52,8 @@ class Coalescer(Generic[Request, Result]):
     async def _run(self) -> None:
         """Process batches in a separate task, so that a cancelled caller affects no other."""
         while self._waiting and self._task is asyncio.current_task():
-            batch, self._waiting = self._waiting, []
+            batch = self._waiting
+            self._waiting = []
             await self._resolve(batch)
 
     async def _resolve(self, batch: Sequence[tuple[Request, asyncio.Future[Result]]]) -> None:

@@ -58,7 +58,10 @@ def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change 
     The result has no lease. etcd lets a worker renew a lease only if the worker may write all keys
     on that lease, so one shared key on it would keep the worker from renewing it.
     """
-    key = change.puts[0][0] if change.puts else change.deletes[0] if change.deletes else ""
+    if change.puts:
+        key, _ = change.puts[0]
+    else:
+        key = change.deletes[0] if change.deletes else ""
     try:
         # The first key tells the kind of change. True means that it is written, False that it is
         # deleted.
@@ -110,7 +113,8 @@ def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item])
     if unit.desired is not JobState.LAUNCHED:
         raise ValueError("the unit is not running")
     if timers.is_timer(name):
-        last_run = checked_time(changes.load(change.puts[0][1])["last_run"])
+        _, value = change.puts[0]
+        last_run = checked_time(changes.load(value)["last_run"])
         unit = replace(unit, last_run=last_run)
     elif unit.requirements.run_once:
         unit = replace(unit, finished=True)
@@ -129,7 +133,8 @@ def _keep(change: Change, name: str, machine: str) -> Change:
     accepted only with `--trust-workers`.
     """
     check_name(name)
-    fields = changes.load(change.puts[0][1])
+    _, value = change.puts[0]
+    fields = changes.load(value)
     text = fields["text"] + ""  # This raises TypeError unless it is a string.
     unit = Unit(name, text, JobState(fields["desired"]))
     _one_of(change, changes.keep(unit, machine, lease=0))

@@ -47,16 +47,18 @@ async def campaign(
                 break
     lease = await store.grant(ttl)
     value = f"{machine_id} {lease}".encode()
-    acquire = Change((may_take_over,), tuple((name, value) for name in (key, *markers)), (), lease)
+    puts = tuple((name, value) for name in (key, *markers))
+    acquire = Change(guards=(may_take_over,), puts=puts, lease=lease)
     try:
-        if (await store.commit([acquire]))[0]:
+        applied = await store.commit([acquire])
+        if applied[0]:
             if replaced_lease:
                 await store.revoke(replaced_lease)  # This is how the older leader learns of it.
             work = _keep_alive(store, key, lease, ttl), lead(Guard(key, value))
             async with running(*work) as (keep_alive, leading):
                 await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)
             if not leading.cancelled():
-                leading.result()
+                leading.result()  # Raises if `lead` has failed.
     finally:
         with suppress(StoreError):  # An error here must not swallow a cancellation.
             await store.revoke(lease)

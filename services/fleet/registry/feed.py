@@ -81,9 +81,8 @@ class EventDecoder:
             return UnitGone(name) if value is None else UnitSet(decode_unit(name, value), revision)
         # Keys of the form machines/MACHINE/… are left over from fleet 1.0, and are ignored.
         if kind in ("machines", "changed") and "/" not in name:
-            return self._machine(
-                self._machines if kind == "machines" else self._changed, name, value
-            )
+            known = self._machines if kind == "machines" else self._changed
+            return self._machine(known, name, value)
         machine, _, unit = name.partition("/")
         if kind == "states" and value is not None:
             return StateSet(changes.decode_state(machine, unit, value))
@@ -115,6 +114,7 @@ class EventDecoder:
             )
         if known is self._machines:
             return MachineGone(machine_id)
+        # The overrides of a machine that is down. An empty value stands in for its registration.
         return DrainOfDownMachine(machine_id, changes.decode_machine(machine_id, b"", value).drain)
 
 
@@ -133,7 +133,8 @@ def decode_unit(name: str, value: bytes) -> Unit:
     text = fields["text"]
     # The instances of a template have the same text, which is usually parsed only once. But with a
     # specifier, as in `MachineOf=db@%i.service`, each instance has requirements of its own.
-    per_instance = "%" in text.partition("[X-Fleet]")[2] or _AFTER_INSTANCE.search(text) is not None
+    _, _, fleet_section = text.partition("[X-Fleet]")
+    per_instance = "%" in fleet_section or _AFTER_INSTANCE.search(text) is not None
     requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
     units.check_name(name)
     desired = JobState(fields["desired"])
@@ -171,7 +172,10 @@ def snapshot_events(found: Iterable[Event], observed: Iterable[AssignmentsObserv
     states: list[Event] = []
     others: list[Event] = []
     for event in found:
-        (states if isinstance(event, StateSet) else others).append(event)
+        if isinstance(event, StateSet):
+            states.append(event)
+        else:
+            others.append(event)
     return [*others, *observed, *states, Ready()]
 
 
@@ -179,8 +183,8 @@ def conflict_events(
     names: Iterable[str], observed: Iterable[AssignmentsObserved]
 ) -> tuple[AssignmentsObserved, ...]:
     """Return the stored assignments of the units whose decisions failed to commit."""
-    found = {event.unit: event for event in observed}
-    return tuple(found.get(name, AssignmentsObserved(name)) for name in sorted(names))
+    by_unit = {event.unit: event for event in observed}
+    return tuple(by_unit.get(name, AssignmentsObserved(name)) for name in sorted(names))
 
 
 class Feed:
@@ -206,20 +210,20 @@ class Feed:
 
     async def _start(self) -> None:
         decoder = EventDecoder()
-        found = []
+        events = []
         revision = 0
         # Watch each prefix from the revision at which it was read, so that no change is missed.
         # Duplicate events are harmless.
         for kind in KINDS[:-1]:
             items, revision = await self._store.read(kind)
-            found += list(decoder.events(items))
+            events += list(decoder.events(items))
             self._watch(decoder, kind, revision + 1)
         origins, _ = await self._store.read(goal_keys.ORIGINS)
-        found += decoder.events(origins)
+        events += decoder.events(origins)
         assignments, revision = await self._store.read("placed/")
         self._watch(decoder, "placed/", revision + 1, only_deletes=True)
         holders, _ = await self._store.read("holder/")
-        self._snapshot = snapshot_events(found, observed_assignments(holders, assignments))
+        self._snapshot = snapshot_events(events, observed_assignments(holders, assignments))
 
     async def __aexit__(self, *exc: object) -> None:
         await cancel(*self._tasks)

@@ -94,7 +94,8 @@ class GatewayStore:
         start = (self._prefix + prefix).encode()
         if not start:
             return {"key": _base64(b"\0"), "range_end": _base64(b"\0")}  # All keys.
-        return {"key": _base64(start), "range_end": _base64(start[:-1] + bytes((start[-1] + 1,)))}
+        end = start[:-1] + bytes((start[-1] + 1,))  # The first key that lacks the prefix.
+        return {"key": _base64(start), "range_end": _base64(end)}
 
     def _item(self, kv: Json, kind: str = "PUT") -> Item:
         name = b64decode(kv["key"]).decode(errors="surrogateescape")[len(self._prefix) :]
