@@ -31,16 +31,16 @@ def main(arguments: Sequence[str]) -> int:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         collect = report.collect_until_interrupted
     manager = ServiceManager()
-    found = collect(
+    problems = collect(
         lambda: updates.problems(updates.read_snapshot(manager.active_units())), manager=manager
     )
     if mode == "--json":
-        print(json.dumps({"healthy": not found, "problems": report.as_json(found)}, indent=1))
+        print(json.dumps({"healthy": not problems, "problems": report.as_json(problems)}, indent=1))
     elif mode != "--login":
-        print(report.as_text(found) or "No problems.")
-    elif text := report.at_login(found):
+        print(report.as_text(problems) or "No problems.")
+    elif text := report.at_login(problems):
         print(text)
-    return 1 if found else 0
+    return 1 if problems else 0
 
 
 def _mode(arguments: Sequence[str]) -> str:

@@ -23,13 +23,13 @@ KIND = "array-degraded"
 def collect_unprivileged(root: Path) -> Iterator[Problem]:
     """Yield the md arrays and Btrfs file systems that lack a disk."""
     system = system_array(root)
+    # The array of the system disk comes first.
     for name in sorted(_names(root / "sys/block"), key=lambda name: name != system):
         md = root / "sys/block" / name / "md"
         if name == system:
-            width = int(_text(md / "raid_disks").split()[0])
-            yield from mirrored_disk.problems(
-                root, name, width, _percentage(_text(md / "sync_completed"))
-            )
+            disk_count = int(_text(md / "raid_disks").split()[0])
+            progress = _percentage(_text(md / "sync_completed"))
+            yield from mirrored_disk.problems(root, name, disk_count, progress)
         elif name.startswith("md"):
             yield from _md_array(md, _device_path(root, name))
     for uuid in _names(root / "sys/fs/btrfs"):
@@ -130,7 +130,7 @@ def judge_mappings(status: str) -> Iterator[Problem]:
         path = f"/dev/mapper/{name}"
         if target == "multipath" and "F" in fields:
             lost = fields.count("F")
-            total = fields.count("F") + _working_paths(fields)
+            total = lost + _working_paths(fields)
             message = f"the multipath device {path} has lost {lost} of its {total} paths"
             severity: Severity = "critical" if lost == total else "warning"
             yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
@@ -139,7 +139,8 @@ def judge_mappings(status: str) -> Iterator[Problem]:
             # In `2 253:1 253:2 8/8 1 AD`, the letters therefore have the index 2 + 3.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
             hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
-            if health.strip("Aa"):
+            has_failed_disk = any(letter not in "Aa" for letter in health)
+            if has_failed_disk:
                 yield Problem(KIND, f"the volume {path} has lost a disk", hint, "critical", path)
             elif "A" in health and "a" in health:
                 message = f"the volume {path} is being rebuilt"

@@ -67,6 +67,7 @@ _MATCHES = (
     *("_TRANSPORT=kernel", "+", "_PID=1", "+", "_SYSTEMD_SLICE=system.slice"),
     *("_SYSTEMD_SLICE=update.slice", r"_SYSTEMD_SLICE=system-systemd\x2dcryptsetup.slice"),
 )
+"""journalctl's filter, in which "+" means "or": the kernel, systemd, and three slices."""
 _VENDOR_SERVICES = Path("/usr/lib/strake/brand-services")
 _VENDOR_PROGRAMS = Path("/usr/lib/strake/support.d")
 _MAX_VENDOR_ENTRIES = 1000
@@ -104,16 +105,15 @@ def _message(entry: Mapping[str, object]) -> str:
         is_systemd = re.search("systemd|generator|^\\(", str(entry.get("SYSLOG_IDENTIFIER")))
         return secrets.without_quotations(message) if is_systemd else message
     if entry.get("_PID") == "1":
-        is_about_line = re.match(r"/[^\s:]+:\d+: ", message)
+        is_about_line = re.match(r"/[^\s:]+:\d+: ", message)  # It begins with PATH:LINE.
         # A transient unit's description is its command line.
         if "UNIT" in entry and not message.startswith(f"{entry['UNIT']}: ") and not is_about_line:
             return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
         return secrets.without_quotations(message)
     if not _LOGGING_UNITS.fullmatch(unit):
         return ""
-    if (program := entry.get("SYSLOG_IDENTIFIER")) and not _LOGGING_PROGRAMS.fullmatch(
-        str(program)
-    ):
+    program = entry.get("SYSLOG_IDENTIFIER")
+    if program and not _LOGGING_PROGRAMS.fullmatch(str(program)):
         return ""
     if unit == "strake-health.service" and not message.startswith(_VERDICTS):
         return ""
@@ -121,7 +121,7 @@ def _message(entry: Mapping[str, object]) -> str:
 
 
 def write(output: BinaryIO, name: str, parts: Iterable[tuple[str, str]], known: list[str]) -> None:
-    """Write the archive, with one directory `name`."""
+    """Write the archive, with one directory `name`. `known` has the secrets to remove."""
     with tarfile.open(fileobj=output, mode="w|gz") as archive:
         for file, text in parts:
             data = secrets.redact(text, known).encode(errors="replace")
@@ -145,7 +145,8 @@ def _collect() -> Iterator[tuple[str, str]]:
 
 def vendor_parts(services: Path, programs: Path) -> Iterator[tuple[str, str]]:
     """Yield the logs of the services that the brand has added, and the output of its programs."""
-    for unit in services.read_text().split() if services.exists() else ():
+    units = services.read_text().split() if services.exists() else []
+    for unit in units:
         options = (f"--unit={unit.replace('@.', '@*.')}", f"--lines={_MAX_VENDOR_ENTRIES}")
         # systemd's messages about a unit may quote it. The main journal has them without that.
         argv = ["journalctl", "--quiet", "--output=short-iso", "--exclude-identifier=systemd"]
@@ -156,7 +157,7 @@ def vendor_parts(services: Path, programs: Path) -> Iterator[tuple[str, str]]:
 
 
 def _output(file: str, argv: Sequence[str]) -> str:
-    """A command that fails is recorded as such: the machine is probably in trouble."""
+    """Return a command's output, or its error, because the machine is probably in trouble."""
     print(f"Collecting {file}", file=sys.stderr)
     try:
         done = proc.run(argv, check=False, timeout=_TIMEOUT_S)

@@ -35,15 +35,20 @@ def expiring(root: Path, now: datetime.datetime) -> Iterator[Problem]:
     for path in _files(root):
         try:
             with open(f"{root}{path}", "rb") as file:
-                first, last = validity(file.read(_MAX_BYTES))
+                valid_from, valid_until = validity(file.read(_MAX_BYTES))
         except (OSError, ValueError):
             continue
-        if last - now < min(_NOTICE, (last - first) / 4):
-            verb = "expired" if last < now else "expires"
-            message = f"the certificate {path} {verb} on {last:%Y-%m-%d %H:%M} UTC"
+        notice = min(_NOTICE, (valid_until - valid_from) / 4)  # It is less for a short-lived one.
+        if valid_until - now < notice:
+            verb = "expired" if valid_until < now else "expires"
+            message = f"the certificate {path} {verb} on {valid_until:%Y-%m-%d %H:%M} UTC"
             hint = "replace it with a new one, or delete it if nothing uses it"
             yield Problem(
-                "certificate-expiry", message, hint, "critical" if last < now else "warning", path
+                "certificate-expiry",
+                message,
+                hint,
+                "critical" if valid_until < now else "warning",
+                path,
             )
 
 

@@ -54,13 +54,15 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
     for (uid, short_id), history in histories.items():
         container = str(history[-1].get("PODMAN_NAME") or short_id)
         restarts = _restarts_after_failure(history)
-        fails = len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
-        recent = [
+        keeps_failing = (
+            len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
+        )
+        recent_restarts = [
             event
             for event in history
             if event["PODMAN_EVENT"] == "restart" and now - _time(event) < system.STABLE_S
         ]
-        if not fails and len(recent) < _MIN_QUICK_RESTARTS:
+        if not keeps_failing and len(recent_restarts) < _MIN_QUICK_RESTARTS:
             continue
         message = f"the container {container} keeps exiting, and podman keeps restarting it"
         hint = f"see why: sudo podman logs --tail=20 {container}"
@@ -72,7 +74,7 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
 def with_failed_check(manager: ServiceManager) -> list[str]:
     """Return the IDs of the containers whose last health check has failed. Raises StrakeError."""
     failed = (name for name, unit in manager.listed.items() if unit.active == "failed")
-    return [found[1] for name in failed if (found := re.fullmatch(system.HEALTH_CHECK, name))]
+    return [match[1] for name in failed if (match := re.fullmatch(system.HEALTH_CHECK, name))]
 
 
 def unhealthy(manager: ServiceManager, uid: int = 0) -> Iterator[Problem]:

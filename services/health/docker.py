@@ -32,7 +32,10 @@ def collect(root: Path) -> Iterator[Problem]:
 def judge(
     listed: Iterable[Mapping[str, Any]], events: Iterable[Mapping[str, Any]], now: float
 ) -> Iterator[Problem]:
-    """Docker keeps only 256 events, so a container that waits for its restart counts too."""
+    """Yield the problems of the listed containers, given Docker's recent events.
+
+    Docker keeps only 256 events, so a container that waits for its restart counts as looping too.
+    """
     looping = {problem.subject for problem in containers.looping(_translated(events), now)}
     for container in listed:
         name = container["Names"][0].removeprefix("/")

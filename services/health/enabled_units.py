@@ -233,10 +233,10 @@ def stopped_along_with(
     """Return the dependency that has stopped a unit, or "" if the owner has."""
     needed = manager.related(name, *_STOPPED_WITH)
     bound = manager.related(name, *_BOUND_TO)
-    if stop and (
-        other := unit_history.stopped_along_with(stop, events, needed=needed, bound=bound)
-    ):
-        return other
+    if stop:
+        recorded = unit_history.stopped_along_with(stop, events, needed=needed, bound=bound)
+        if recorded:
+            return recorded
     # The journal cannot always tell: it has no entries about devices, and `stop` is None if it was
     # vacuumed. A dependency is then taken for the cause if it began to stop while this unit was
     # stopping, give or take `_SAME_MOMENT_S`.

@@ -73,7 +73,8 @@ def for_decision(decision: GoalDecision) -> Change:
         if not any(fields.values()):
             return Change(deletes=(key,))
         return Change(puts=((key, changes.dump(fields)),))
-    parts = [store(decision.goal), *(changes.put_unit(*unit) for unit in decision.units)]
+    parts = [store(decision.goal)]
+    parts += [changes.put_unit(unit, revision) for unit, revision in decision.units]
     guards = tuple(guard for part in parts for guard in part.guards)
     return Change(guards, tuple(put for part in parts for put in part.puts))
 
@@ -103,6 +104,7 @@ def decode(goal_id: str, value: bytes, revision: int) -> Goal:
         raise ValueError(f"unknown kind of goal: {fields['kind']}")
     moves = None
     if fields["moves"] is not None:
+        # A row begins with the name, the source, the target and the reason.
         moves = tuple(PlannedMove(*row[:4]) for row in fields["moves"])
     return Rebalance(goal_id, moves, fields["done"], revision)
 
@@ -115,9 +117,9 @@ def _encode(goal: Goal) -> bytes:
         fields |= {"kind": "update", "timeout": goal.timeout, "units": units, "texts": list(texts)}
         fields |= {"parallel": goal.parallel, "templates": goal.templates}
     else:
-        moves = goal.moves and [
-            (move.name, move.source, move.target, move.reason) for move in goal.moves
-        ]
+        moves = None
+        if goal.moves is not None:
+            moves = [(move.name, move.source, move.target, move.reason) for move in goal.moves]
         fields |= {"kind": "rebalance", "moves": moves}
     return changes.dump(fields)
 
@@ -148,7 +150,7 @@ def _decode_unit(fields: dict[str, Any], texts: list[str]) -> UnitUpdate:
         return Failure(row["what"], row["machine"], row["cause"], row["has_run"]) if row else None
 
     def wishes(row: list[Any] | None) -> Wishes | None:
-        return Wishes(row[0], JobState(row[1]), row[2]) if row else None
+        return Wishes(hash=row[0], desired=JobState(row[1]), restarted=row[2]) if row else None
 
     return UnitUpdate(
         at_request=wishes(fields.get("at_request")),

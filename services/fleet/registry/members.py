@@ -104,14 +104,19 @@ class Members:
         with suppress(StoreError, TimeoutError):
             async with asyncio.timeout(_LIST_TIMEOUT_S):
                 await self.refresh()
-        names = {
-            urls[0]: member.get("name", "")
-            for member in self._members
-            if self._config.discover_members and (urls := self._urls([member]))
-        } or dict.fromkeys(self._config.servers, "")
-        errors = await until_first_error(*map(self._client.health, names))
-        found = map(MemberHealth, names.values(), names, errors)
-        return sorted(found, key=lambda member: member.url)
+        name_by_url: dict[str, str] = {}
+        if self._config.discover_members:
+            for member in self._members:
+                if urls := self._urls([member]):
+                    name_by_url[urls[0]] = member.get("name", "")
+        if not name_by_url:
+            name_by_url = dict.fromkeys(self._config.servers, "")
+        errors = await until_first_error(*map(self._client.health, name_by_url))
+        results = [
+            MemberHealth(name, url, error)
+            for (url, name), error in zip(name_by_url.items(), errors, strict=True)
+        ]
+        return sorted(results, key=lambda result: result.url)
 
     def _use(self, members: list[Json]) -> None:
         if self._config.discover_members:

@@ -46,7 +46,8 @@ class Keys:
 
     def grant(self) -> int:
         """Create a lease that lasts until `expire` is called, and return its ID."""
-        lease, self._next = self._next, self._next + 1
+        lease = self._next
+        self._next += 1
         self._leases[lease] = set()
         return lease
 

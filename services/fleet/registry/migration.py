@@ -55,13 +55,16 @@ async def migrate(store: Store, old: Store | V2Keys) -> int:
 
     Return the number of units created. Existing units are not overwritten. Raises StoreError.
     """
-    if (await store.read(_MIGRATED_KEY))[0]:
+    markers, _ = await store.read(_MIGRATED_KEY)
+    if markers:
         return 0
-    found = [(await old.read(kind))[0] for kind in ("job/", "unit/", "machines/")]
+    jobs, _ = await old.read("job/")
+    unit_files, _ = await old.read("unit/")
+    machines, _ = await old.read("machines/")
     not_migrated = Guard(_MIGRATED_KEY, exists=False)
-    writes = [changes.put_unit(unit, 0) for unit in _units(found[0], found[1])]
-    count = len(writes)
-    for machine_id, metadata in _metadata(found[2]).items():
+    writes = [changes.put_unit(unit, revision=0) for unit in _units(jobs, unit_files)]
+    unit_count = len(writes)
+    for machine_id, metadata in _metadata(machines).items():
         fields = changes.dump({"metadata": metadata})
         key = f"changed/{machine_id}"
         writes.append(Change((Guard(key, exists=False),), ((key, fields),)))
@@ -71,7 +74,7 @@ async def migrate(store: Store, old: Store | V2Keys) -> int:
         [Change((not_migrated, *change.guards), change.puts) for change in writes],
     )
     await store.commit([Change((not_migrated,), ((_MIGRATED_KEY, b"fleet 1.0"),))])
-    return sum(applied[:count])
+    return sum(applied[:unit_count])
 
 
 def _units(jobs: Iterable[Item], unit_files: Iterable[Item]) -> Iterator[Unit]:
@@ -94,11 +97,10 @@ def _units(jobs: Iterable[Item], unit_files: Iterable[Item]) -> Iterator[Unit]:
 
 
 def _metadata(items: Iterable[Item]) -> dict[str, dict[str, str]]:
-    found: dict[str, dict[str, str]] = {}
+    by_machine: dict[str, dict[str, str]] = {}
     for item in items:
         match item.key.split("/"):
             case [_, machine_id, "metadata", key]:
-                found.setdefault(machine_id, {})[key] = (item.value or b"").decode(
-                    "utf-8", "replace"
-                )
-    return found
+                value = (item.value or b"").decode("utf-8", "replace")
+                by_machine.setdefault(machine_id, {})[key] = value
+    return by_machine

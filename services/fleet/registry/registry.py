@@ -69,14 +69,15 @@ class Registry:
             log.info("migrated %d units from fleet 1.0", count)
 
     async def _check_version(self) -> None:
-        value = str(changes.LAYOUT_VERSION).encode()
+        own_layout = str(changes.LAYOUT_VERSION).encode()
         if await self._commit(changes.initialize()):
             return
-        ((item, *_), _) = await self.store.read("version")
-        if item.value != value:
-            found = (item.value or b"").decode(errors="replace")
+        items, _ = await self.store.read("version")
+        item, *_others = items
+        if item.value != own_layout:
+            stored_layout = (item.value or b"").decode(errors="replace")
             raise StoreError(
-                f"the registry has layout {found}, "
+                f"the registry has layout {stored_layout}, "
                 f"but this version supports layout {changes.LAYOUT_VERSION}",
                 "update this machine",
             )
@@ -160,7 +161,7 @@ class Registry:
         """Delete a unit with its variables. Return False if it does not exist."""
         key = f"units/{name}"
         items, _ = await self.store.read(variables.key(name, ""))
-        destroyed = await self._commit(Change((Guard(key, exists=True),), (), (key,)))
+        destroyed = await self._commit(Change((Guard(key, exists=True),), deletes=(key,)))
         if items:
             await self.store.commit([Change(deletes=(item.key,)) for item in items])
         return destroyed
@@ -189,13 +190,13 @@ class Registry:
     async def machines(self) -> tuple[FleetMachine, ...]:
         """Return the live machines, sorted by ID."""
         decoder = EventDecoder()
-        found: dict[str, FleetMachine] = {}
+        by_id: dict[str, FleetMachine] = {}
         for kind in ("machines/", "changed/"):
             items, _ = await self.store.read(kind)
             for event in decoder.events(items):
                 if isinstance(event, MachineSet):
-                    found[event.machine.id] = event.machine
-        return tuple(found.values())
+                    by_id[event.machine.id] = event.machine
+        return tuple(by_id.values())
 
     async def join(self, machine: FleetMachine, lease: int) -> None:
         """Register a machine until `lease` expires."""
@@ -205,8 +206,9 @@ class Registry:
     async def find_duplicate(self, machine: FleetMachine) -> str:
         """Return the IP address of another machine that has the same ID, or an empty string."""
         key = f"machines/{machine.id}"
-        for item in (await self.store.read(key))[0]:
-            address = changes.decode_machine(machine.id, item.value or b"", None).address
+        items, _ = await self.store.read(key)
+        for item in items:
+            address = changes.decode_machine(machine.id, item.value or b"", changed=None).address
             if item.key == key and address and machine.address not in ("", address):
                 return address
         return ""
@@ -252,11 +254,11 @@ class Registry:
         pending = list(machine_ids)
         for _ in range(MAX_ATTEMPTS):
             kinds = ("machines", "changed")
-            found = await self.get(*(f"{kind}/{machine}" for machine in pending for kind in kinds))
+            items = await self.get(*(f"{kind}/{machine}" for machine in pending for kind in kinds))
             planned = {
                 machine: change
                 for machine in pending
-                if (change := changes.default_metadata(machine, found, key, value))
+                if (change := changes.default_metadata(machine, items, key, value))
             }
             applied = await self.store.commit(list(planned.values())) if planned else ()
             pending = [machine for machine, done in zip(planned, applied, strict=True) if not done]
@@ -271,19 +273,18 @@ class Registry:
             # States share their machine's lease, so only live machines can have any.
             machines, _ = await self.store.read("machines/")
             machine_ids = [item.key.partition("/")[2] for item in machines]
-            items = (
-                await self.get(*(f"states/{machine_id}/{unit}" for machine_id in machine_ids))
-            ).values()
+            by_key = await self.get(*(f"states/{machine_id}/{unit}" for machine_id in machine_ids))
+            items = by_key.values()
         else:
             items, _ = await self.store.read("states/")
-        found = []
+        states = []
         for item in items:
             with suppress(*DECODE_ERRORS):  # The engine logs malformed states.
                 _, machine, name = item.key.split("/", 2)
-                found.append(changes.decode_state(machine, name, item.value or b""))
+                states.append(changes.decode_state(machine, name, item.value or b""))
         # Version 1 of fleetd publishes a state before it has read systemd's fields. Such a state
         # has an empty `load`, and is left out.
-        return tuple(state for state in found if state.load)
+        return tuple(state for state in states if state.load)
 
     # Decisions
 

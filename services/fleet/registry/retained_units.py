@@ -13,6 +13,7 @@ async def announcements(store: Store, unit: str = "") -> tuple[list[Item], list[
     current only while the machine's registration lists the unit. Raises StoreError.
     """
     items, _ = await store.read(f"kept/{unit}/" if unit else "kept/")
+    # The unit's name and the machine's ID from each worker's key, which is kept/NAME/MACHINE.
     claims = {item: item.key.split("/")[1:] for item in items if is_by_worker(item)}
     machines = await store.get([f"machines/{machine}" for _, machine in claims.values()])
     obsolete = {
@@ -30,8 +31,11 @@ def is_by_worker(announcement: Item) -> bool:
 
 def unit_file(announcement: Item) -> tuple[str, str]:
     """Return the name and the contents of the announced unit."""
-    return announcement.key.split("/")[1], changes.load(announcement.value or b"{}").get("text", "")
+    name = announcement.key.split("/")[1]
+    return name, changes.load(announcement.value or b"{}").get("text", "")
 
 
 def _kept(registration: Item | None) -> tuple[str, ...]:
-    return changes.decode_machine("", registration.value or b"", None).kept if registration else ()
+    if registration is None:
+        return ()
+    return changes.decode_machine(machine_id="", value=registration.value or b"", changed=None).kept

@@ -30,17 +30,18 @@ class Retry:
         self._backoff = Backoff(delay, _MAX_DELAY_S, _GROWTH)
         self._failures = 0
         self._failed: dict[bool, float] = {}
+        """When the last denial (True) and the last other failure (False) happened."""
 
     def is_news(self, error: BaseException) -> bool:
         """Note a failure, and return whether it begins an outage or a denial.
 
         The message cannot tell, because it names whichever member was tried last.
         """
-        kind = is_denial(error)
+        denied = is_denial(error)
         now = time.monotonic()
-        last = self._failed.get(kind)
-        self._failed[kind] = now
-        return last is None or now - last > _RECOVERED_S
+        last_failed_at = self._failed.get(denied)
+        self._failed[denied] = now
+        return last_failed_at is None or now - last_failed_at > _RECOVERED_S
 
     def reset(self) -> None:
         """Note a successful attempt."""

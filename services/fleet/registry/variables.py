@@ -34,17 +34,20 @@ async def read(store: Store, name: str, variables_id: str) -> dict[str, str] | N
 
 async def sweep(store: Store, leader: Guard) -> None:
     """Delete the variables that two rounds in a row find unused, until cancelled."""
-    before: set[Guard] = set()
+    unused_before: set[Guard] = set()
     while True:
         await asyncio.sleep(_SWEEP_S)
         unused = await _unused(store)
-        if due := unused & before:
+        if due := unused & unused_before:
             await store.commit([Change((leader, guard), deletes=(guard.key,)) for guard in due])
-        before = unused
+        unused_before = unused
 
 
 async def _unused(store: Store) -> set[Guard]:
-    """Return the variables whose ID is neither in their unit nor in an update, which may undo."""
+    """Return a guard for each key of variables whose ID is neither in its unit nor in a goal.
+
+    An update keeps the old unit files, because it may roll back to them.
+    """
     items, _ = await store.read(PREFIX)
     if not items:
         return set()

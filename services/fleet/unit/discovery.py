@@ -48,9 +48,12 @@ class Discovery:
 def port(text: str) -> Port:
     """Parse the text of a port, whose protocol defaults to TCP. Raises ValueError."""
     match = _PORT.fullmatch(text.lower())
-    if match is None or not 0 < int(match[2]) <= quantities.LAST_PORT:
+    if match is None:
         raise ValueError(_PORT_NAMES)
-    return Port(int(match[2]), match[3] or "tcp", match[1] or "")
+    name, number, protocol = match.groups()
+    if not 0 < int(number) <= quantities.LAST_PORT:
+        raise ValueError(_PORT_NAMES)
+    return Port(int(number), protocol or "tcp", name or "")
 
 
 def interval(text: str) -> float:
@@ -100,6 +103,7 @@ def _reserved(words: Sequence[str]) -> Iterator[Port]:
 
 
 def _named(word: str) -> Port:
-    if not (found := port(word)).name:
+    parsed = port(word)
+    if not parsed.name:
         raise ValueError(_PORT_NAMES)
-    return found
+    return parsed

@@ -79,6 +79,7 @@ class _Section:
 
     def __init__(self, name: Name, options: Iterable[Option]) -> None:
         self._by_key: dict[str, list[tuple[int, Option, str]]] = {}
+        """For each value: the rank of its key's spelling, its option, and the value itself."""
         for option in options:
             if not is_fleet_option(option):
                 continue
@@ -114,25 +115,25 @@ class _Section:
 
         Raises OptionError if any is invalid.
         """
-        found = default
+        result = default
         for option, value in self.pairs(key):
             try:
-                found = read(value) if value else default
+                result = read(value) if value else default
             except ValueError as error:
                 raise OptionError(option, str(error)) from error
-        return found
+        return result
 
 
 def dependencies(
     name: Name, options: Iterable[Option], key: str, section: str = "Unit"
 ) -> tuple[str, ...]:
     """Return the unit names listed under `key`, such as `After`. An empty value resets the list."""
-    found: dict[str, None] = {}
+    names: dict[str, None] = {}
     for option in options:
         if option.name == key and option.section == section and not name.is_template:
             words = name.expand(joined(option.value)).split()
-            found = {**found, **dict.fromkeys(words)} if words else {}
-    return tuple(found)
+            names = {**names, **dict.fromkeys(words)} if words else {}
+    return tuple(names)
 
 
 def requirements(name: Name, options: Sequence[Option]) -> Requirements:
@@ -211,39 +212,47 @@ def lint(options: Iterable[Option]) -> Iterator[str]:
                 if not _metadata(value):
                     yield f'MachineMetadata={value} has no effect: expected "key=value"'
                 for pair in _metadata(value):
-                    if warning := merged_pairs(*pair, separator="spaces") or misspelling(*pair):
+                    if warning := _pair_warning(*pair):
                         yield f"MachineMetadata={value} matches no machine: {warning}"
         elif key in ("Prefer", "Avoid"):
             for word in option.value.replace('"', " ").split():
-                pair = word.partition("=")[::2]
-                if warning := merged_pairs(*pair, separator="spaces") or misspelling(*pair):
+                metadata_key, _, metadata_value = word.partition("=")
+                if warning := _pair_warning(metadata_key, metadata_value):
                     yield f"{key}={word} matches no machine: {warning}"
-        elif key == "Conflicts" and (wrong := set(option.value) & set(",;")):
-            if "[" not in option.value:
+        elif key == "Conflicts":
+            wrong = set(option.value) & set(",;")
+            if wrong and "[" not in option.value:  # A glob's character class may list them.
                 yield f'Conflicts={option.value} has "{min(wrong)}": separate names with spaces'
+
+
+def _pair_warning(key: str, value: str) -> str:
+    return merged_pairs(key, value, separator="spaces") or misspelling(key, value)
 
 
 def _suggestion(option: Option) -> str:
     from difflib import get_close_matches
 
-    matches = get_close_matches(option.name.lower(), _KNOWN, 1)
-    return f" (did you mean {_KNOWN[matches[0]][0]}?)" if matches else ""
+    matches = get_close_matches(option.name.lower(), _KNOWN, n=1)
+    if not matches:
+        return ""
+    key, _ = _KNOWN[matches[0]]
+    return f" (did you mean {key}?)"
 
 
 def values(line: str) -> list[str]:
     """Split an option value into its double-quoted items. An unquoted value is a single item."""
     if not (line.startswith('"') and line.endswith('"')):
         return [line]
-    found = [""]
+    items = [""]
     quoted = False
     for character in line:
         if character == '"':
             quoted = not quoted
         elif character == " " and not quoted:
-            found.append("")
+            items.append("")
         else:
-            found[-1] += character
-    return [value for value in found if value]
+            items[-1] += character
+    return [value for value in items if value]
 
 
 def _metadata(text: str) -> list[tuple[str, str]]:

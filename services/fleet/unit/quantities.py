@@ -17,7 +17,9 @@ def cpus(text: str) -> float:
     match = _CPUS.fullmatch(text)
     if match is None:
         raise ValueError("expected a number of CPUs such as 0.5, 50% or 2")
-    return float(match[1]) / {"": 1, "%": 100, "m": 1000}[match[2]]
+    number, suffix = match.groups()
+    per_cpu = {"": 1, "%": 100, "m": 1000}[suffix]
+    return float(number) / per_cpu
 
 
 def ports(text: str) -> frozenset[int]:

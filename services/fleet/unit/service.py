@@ -14,9 +14,13 @@ _DETACHED = re.compile(
     rf"{_CLIENT}(?:run\b.*\s(?:--detach(?!=false)|-[it]*d[it]*)\b|start\b(?!.*\s(?:-i?a|--attach)))"
     r"|\bcompose\b.*\sup\b.*\s(?:-d|--detach)\b"
 )
+"""Matches `docker run -d`, `docker start` without `-a`, and `compose up -d`."""
 _START = re.compile(rf"{_CLIENT}start((?:\s+[\w%@.=-]+)+)")
+"""Matches `docker start -a web`. The group has the flags and the names."""
 _RUN = re.compile(rf"(?:^[-+!:]*|[\s'\";])(?:/usr)?(?:/bin/)?(?<![\w.-]){_CLIENT}(?:run|start)\s")
+"""Matches `/usr/bin/docker run` or `start`, also after a prefix or in a shell command."""
 _ELSEWHERE = re.compile(r"\b(?:sudo|su|runuser|ssh|DOCKER_HOST|CONTAINER_HOST)\b")
+"""The words by which a container is run as another user, or on another host."""
 _RESTART_POLICY = re.compile(
     rf"{_CLIENT}(?:run|create)\b.*\s--restart[= ](?:always|unless-stopped)"
 )
@@ -58,14 +62,12 @@ def runs_container(options: Sequence[Option]) -> bool:
     """Return whether the unit's program is a container that fleet will find on the machine."""
     commands = list(_start_commands(options, "ExecStart"))
     variables = _start_commands(options, "Environment")
-    is_rootless = setting(options, "User") not in ("", "root", "0") and any(
-        "podman" in command for command in commands
-    )
-    return (
-        any(map(_RUN.search, commands))
-        and not any(map(_ELSEWHERE.search, map(_before_client, (*commands, *variables))))
-        and not is_rootless
-    )
+    if not any(_RUN.search(command) for command in commands):
+        return False
+    is_elsewhere = any(_ELSEWHERE.search(_before_client(text)) for text in (*commands, *variables))
+    runs_as_root = setting(options, "User") in ("", "root", "0")
+    is_rootless = not runs_as_root and any("podman" in command for command in commands)
+    return not is_elsewhere and not is_rootless
 
 
 def _before_client(command: str) -> str:
@@ -79,11 +81,15 @@ def sets_restart_policy(options: Sequence[Option]) -> bool:
 
 def started_containers(options: Sequence[Option]) -> list[str]:
     """Return the names of the existing containers that `ExecStart=` starts, with specifiers."""
-    found = [_START.search(command) for command in _start_commands(options, "ExecStart")]
-    return [word for match in found if match for word in match[1].split() if word[0] != "-"]
+    names: list[str] = []
+    for command in _start_commands(options, "ExecStart"):
+        if match := _START.search(command):
+            names += [word for word in match[1].split() if not word.startswith("-")]
+    return names
 
 
 def _start_commands(options: Sequence[Option], *names: str) -> Iterator[str]:
+    """Yield the values of the settings `names`, by default those of all the start commands."""
     for option in options:
         if option.name in (names or ("ExecStartPre", "ExecStart", "ExecStartPost")):
             yield joined(option.value)

@@ -31,6 +31,7 @@ _WHITESPACE = (
 """Unicode whitespace. A plain `str.strip()` would also remove some control characters."""
 _SECTION = re.compile(r"\[([^\]]*)\](.*)", re.DOTALL)
 _FOLDABLE = re.compile(r"(?<=[^\s\\]) (?=[^\s#;])")
+"""A single space that does not follow a backslash, and after which no comment would begin."""
 _FOLD_AFTER = 100
 
 
@@ -51,8 +52,10 @@ def dump(options: Iterable[Option]) -> str:
 def joined(value: str) -> str:
     """Return a value as systemd sees it: on one line, and without comment lines."""
     first, *others = value.split("\n")
+    if not others:
+        return value
     lines = (first, *(line for line in others if not _is_comment(line)))
-    return " ".join(line.removesuffix("\\") for line in lines).strip() if others else value
+    return " ".join(line.removesuffix("\\") for line in lines).strip()
 
 
 def scan(text: str, source: bool = False) -> Iterator[tuple[int, Option]]:
@@ -96,13 +99,15 @@ def _section(line: str, number: int) -> str:
         raise UnitError(
             f"{_excerpt(line)} is an unterminated section header", "add the closing ]", number
         )
-    if match[2].strip(_WHITESPACE):
+    name: str = match[1]
+    rest = match[2]
+    if rest.strip(_WHITESPACE):
         raise UnitError(
-            f"{_excerpt(match[2])} follows the section header [{match[1]}]",
+            f"{_excerpt(rest)} follows the section header [{name}]",
             "move it to a separate line",
             number,
         )
-    return match[1]
+    return name
 
 
 def _is_comment(line: str) -> bool:
@@ -110,6 +115,7 @@ def _is_comment(line: str) -> bool:
 
 
 def _fits(line: str) -> bool:
+    # A character has at most 4 bytes, so a short line need not be encoded.
     return (
         len(line) <= MAX_LINE_BYTES // 4 or len(line.encode("utf-8", "replace")) <= MAX_LINE_BYTES
     )
@@ -117,8 +123,12 @@ def _fits(line: str) -> bool:
 
 def _fold(line: str) -> Iterator[str]:
     """Split a long line at spaces. systemd turns each added line continuation back into a space."""
+    if _fits(line):
+        yield line
+        return
     start = 0
-    for space in () if _fits(line) else _FOLDABLE.finditer(line, line.find("=") + 2):
+    value_start = line.find("=") + 1
+    for space in _FOLDABLE.finditer(line, value_start + 1):
         if space.start() - start > _FOLD_AFTER:
             yield f"{line[start : space.start()]}\\"
             start = space.end()
@@ -145,7 +155,7 @@ class _Lines:
         line = self._lines[self.number]
         self.number += 1
         if self._source and _is_comment(line):
-            return line if _fits(line) else "#"
+            return line if _fits(line) else "#"  # A comment may have any length.
         parts = list(_fold(line)) if self._source else [line]
         if not all(map(_fits, parts)):
             raise UnitError(
@@ -172,8 +182,9 @@ class _Lines:
             # A comment that ends in a backslash stays, because it is part of fleet 1.0's hash.
             while self._source and line and _is_comment(line) and not line.endswith("\\"):
                 line = self.next()
-        ended = "\n" if value.endswith("\n") else ""
-        return value.strip(_WHITESPACE) + ended
+        # A blank line, or the end of the file, has ended the value. A continuation stays complete.
+        final_newline = "\n" if value.endswith("\n") else ""
+        return value.strip(_WHITESPACE) + final_newline
 
 
 def quoted(argument: str) -> str:

@@ -4,8 +4,9 @@ Every viewer, machine and local user can read a unit file. So the values are sto
 a random ID, and the unit names only the file in which its machine puts them. New values get a new
 ID, and so make a new version of the unit. A machine that lacks the file cannot start the container.
 
-podman reads a file of single lines. Any other value goes through systemd's `EnvironmentFile=`
-instead. That is not the way for all, because a variable such as PATH would then apply to podman.
+podman's `--env-file` takes only values that fit on one line. Any other value goes through systemd's
+`EnvironmentFile=` instead. That is not used for all values, because a variable such as PATH would
+then apply to podman itself.
 """
 
 from __future__ import annotations
@@ -37,10 +38,11 @@ def id_in(options: Iterable[Option]) -> str:
 
 
 def check(variables: Variables) -> None:
-    """Raise ValueError unless a container can get these variables. The error has no value."""
+    """Raise ValueError unless a container can get these variables. The message shows no value."""
     for name, value in variables.items():
         if not (re.fullmatch(r"[^\s=#][^\s=]*", name) and name.isprintable()):
             raise ValueError(f"{name!r} is not a valid name for a variable")
+        # A null character, or a surrogate, which UTF-8 cannot encode.
         if re.search("[\0\ud800-\udfff]", value):
             raise ValueError(f"the value of {name} is not UTF-8 text")
         if not _fits_a_line(value) and not (name.isascii() and name.isidentifier()):

@@ -26,6 +26,7 @@ _VOLUME = re.compile(
 _MOUNT = re.compile(r"""(?<![\w-])--mount[= ]\s*([^\s;]+)""")
 _VOLUMES_FROM = re.compile(r"""(?<![\w-])--volumes-from[= ]\s*["']?([^\s;"']+)""")
 _COMMON_NAME = re.compile(r"(?:\w|%p)(?:[\w.-]|%p)*:/[^:]")
+"""A named volume without a specifier other than `%p`, such as `data:/data` or `%p-data:/data`."""
 _ENGINE = re.compile(r"\b(?:docker|podman|rkt)\b")
 _FROM_FLEETCTL = "/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split "
 _FROM_GEAR = "/usr/bin/gear prepare-unit "
@@ -37,7 +38,7 @@ def fleet_options(volumes: Iterable[str], own: Sequence[str] = ()) -> list[str]:
 
     `volumes` are values of podman's `--volume`, and `own` has the user's `[X-Fleet]` lines.
     """
-    declared = dict(line.lower().partition("=")[::2] for line in own)
+    declared = _lowercase_pairs(own)
     is_exempt = declared.get("data") == Data.DISPOSABLE or declared.get("global") == "true"
     if is_exempt or not any(map(holds_data, volumes)):
         return []
@@ -56,7 +57,7 @@ def holds_data(volume: str) -> bool:
     """Return whether a value of `--volume`, such as `/srv/db:/data:rw`, lets a container store."""
     source, _, rest = volume.partition(":")
     target, _, flags = rest.partition(":")
-    is_read_only = not {"ro", "O"}.isdisjoint(flags.split(","))
+    is_read_only = not {"ro", "O"}.isdisjoint(flags.split(","))  # "O" is a temporary overlay.
     is_socket = source.endswith(_SOCKET) or target.endswith(_SOCKET)
     is_mount = bool(source) and target.startswith(("/", "$", "%")) and "://" not in volume
     return is_mount and not (is_read_only or is_socket or _WITHOUT_DATA.fullmatch(source))
@@ -95,6 +96,7 @@ def generated_image(options: Sequence[Option]) -> str:
             return option.value.removeprefix(_FROM_GEAR)
         if option.name == "ExecStart" and option.value.startswith(_FROM_FLEETCTL):
             words = _WORD.findall(option.value.removeprefix(_FROM_FLEETCTL))
+            # The image is the first word that is no option. Options may be quoted.
             return next((word for word in words if not word.startswith(("-", '"'))), "")
     return ""
 
@@ -110,9 +112,15 @@ def _volumes_in(command: str) -> Iterator[str]:
         yield f"{container}:/:{flags}"
 
 
+def _lowercase_pairs(texts: Iterable[str]) -> dict[str, str]:
+    """Parse texts of the form `KEY=VALUE`."""
+    parts = (text.lower().partition("=") for text in texts)
+    return {key: value for key, _, value in parts}
+
+
 def _as_volume(mount: str) -> str:
     """Convert a value of `--mount`, such as `type=bind,src=/srv/db,dst=/data`."""
-    fields = dict(field.lower().partition("=")[::2] for field in mount.split(","))
+    fields = _lowercase_pairs(mount.split(","))
     source = fields.get("source") or fields.get("src", "")
     target = fields.get("target") or fields.get("destination") or fields.get("dst", "/")
     is_read_only = fields.get("readonly", fields.get("ro", "false")) not in ("false", "0")
