@@ -40,6 +40,7 @@ _RECEIPT = "loader/installed-by"
 _MOTD = Path("/run/motd.d/50-install")
 _DEVICE_TIMEOUT_S = 30
 _CDROMEJECT = 0x5309
+_MAX_LABEL_LENGTH = 32
 _COLUMNS = "PATH,PKNAME,PARTLABEL,PARTUUID,START,SIZE,LOG-SEC"
 
 
@@ -57,7 +58,7 @@ def main() -> int:
 def _install(release: Mapping[str, str]) -> None:
     # This is the ISO's volume label, such as ACME_400_0_0.
     label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
-    label = label.replace(".", "_").replace("-", "_")[:32]
+    label = label.replace(".", "_").replace("-", "_")[:_MAX_LABEL_LENGTH]
     medium = _wait_for(Path("/dev/disk/by-label", label))
     if medium is None:
         print(f"no drive has the label {label}, so there are no settings")
@@ -73,9 +74,9 @@ def _install(release: Mapping[str, str]) -> None:
     if missing and action is not Action.START_INSTALLED:
         raise StrakeError(f"this machine has no disk {missing[0]} besides the installer")
     if action is Action.REFUSE:
-        used = next(disk for disk in disks if decision.has_data(facts[disk]))
+        with_data = next(disk for disk in disks if decision.has_data(facts[disk]))
         raise StrakeError(
-            f"{used} has data, and was not changed",
+            f"{with_data} has data, and was not changed",
             "make the ISO with --erase, or run coreos-install by hand",
         )
     if action is Action.INSTALL:
@@ -108,7 +109,7 @@ def _wait_for(*devices: Path) -> Path | None:
 
 
 def _is_present(device: Path) -> bool:
-    """A card reader without a card, or an empty virtual drive, has a device of size 0."""
+    """Return whether a device has a medium. An empty card reader or virtual drive has size 0."""
     size = Path("/sys/class/block", device.resolve().name, "size")
     return size.exists() and int(size.read_text()) > 0
 
@@ -123,6 +124,7 @@ def _targets(wanted: Settings, medium: Path) -> tuple[list[Path], list[str]]:
     installer = Path("/dev", parent) if parent else medium
     disks = []
     missing = []
+    # The target is one of several choices. Each mirror has exactly one.
     for choices in (wanted.disks, *((name,) for name in wanted.mirrors)):
         others = [Path(name) for name in choices if Path(name).resolve() != installer]
         disk = _wait_for(*others) if others else None
@@ -206,11 +208,13 @@ def _prefer(disk: Path, title: str) -> bool:
     if not Path("/sys/firmware/efi").exists():
         return False
     row = _partitions(disk)[0]
-    sector = row["log-sec"]
+    sector_bytes = row["log-sec"]
     # lsblk gives the start in units of 512 bytes and the size in bytes. UEFI wants the disk's own
     # sectors.
     esp = boot_entry.Esp(
-        uuid=UUID(row["partuuid"]), start=row["start"] * 512 // sector, size=row["size"] // sector
+        uuid=UUID(row["partuuid"]),
+        start=row["start"] * 512 // sector_bytes,
+        size=row["size"] // sector_bytes,
     )
     program = "EFI/BOOT/BOOTAA64.EFI" if platform.machine() == "aarch64" else "EFI/BOOT/BOOTX64.EFI"
     try:

@@ -17,8 +17,9 @@ from typing import BinaryIO
 
 from services.lib.errors import StrakeError
 
-_FORMAT, _EXTENDED_FORMAT = 1, 2
-"""A release that would ignore a mirror or the factory's files refuses the second format."""
+_FORMAT = 1
+_EXTENDED_FORMAT = 2
+"""Used with mirrors or factory files, so that a release that would ignore them refuses instead."""
 _FACTORY = "factory/"
 _FILE = b"INSTALL.TAR"
 _SECTOR = 2048
@@ -133,15 +134,15 @@ def locate(iso: BinaryIO) -> tuple[int, int]:
     _, sector, size, _ = _RECORD.unpack_from(descriptor, _ROOT_RECORD)
     iso.seek(sector * _SECTOR)
     records = iso.read(min(size, MAX_BYTES))
-    at = 0
-    while at + _RECORD.size <= len(records):
-        length, sector, size, name_length = _RECORD.unpack_from(records, at)
-        name = records[at + _RECORD.size :][:name_length]
+    position = 0
+    while position + _RECORD.size <= len(records):
+        length, sector, size, name_length = _RECORD.unpack_from(records, position)
+        name = records[position + _RECORD.size :][:name_length]
         if length and name.partition(b";")[0] == _FILE and size <= MAX_BYTES:
             return sector * _SECTOR, size
         # No record crosses the end of a sector, so the rest of a sector may be zeros. A length of 0
         # therefore means that the next record is at the start of the next sector.
-        at += length or _SECTOR - at % _SECTOR
+        position += length or (_SECTOR - position % _SECTOR)
     raise SettingsError(
         "it cannot install unattended", "use the ISO of a release with a newer base"
     )

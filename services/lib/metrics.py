@@ -1,7 +1,7 @@
 """Metrics in the Prometheus text exposition format.
 
 A `Registry` holds metric families of two kinds. A `Family` computes its value at each scrape. An
-`ObservedFamily` family accumulates the values that are passed to `observe`.
+`ObservedFamily` accumulates the values that are passed to `observe`.
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ class Histogram:
     def samples(self, labels: Labels) -> list[Sample]:
         """Return the cumulative buckets, the sum and the count."""
         out: list[Sample] = []
-        below = 0
+        cumulative = 0
         for bound, count in zip(self._bounds, self._counts, strict=False):
-            below += count
-            out.append(("_bucket", {**labels, "le": format_number(bound)}, below))
+            cumulative += count
+            out.append(("_bucket", {**labels, "le": format_number(bound)}, cumulative))
         out.append(("_bucket", {**labels, "le": "+Inf"}, self.count))
         return [*out, ("_sum", labels, self.total), ("_count", labels, self.count)]
 
@@ -74,7 +74,7 @@ class ObservedFamily:
         self.histograms = defaultdict[tuple[str, ...], Histogram](partial(Histogram, bounds))
         """The histograms by label values, if the family has bucket bounds."""
         if not names:
-            self.observe(0, (), 0)
+            self.observe(0, (), times=0)
 
     def observe(self, value: float, labels: tuple[str, ...], times: int = 1) -> None:
         """Add a value to the counter or gauge, or record it in the histogram."""
@@ -85,10 +85,10 @@ class ObservedFamily:
 
     def samples(self) -> Iterable[Sample]:
         """Yield the samples, sorted by label values."""
-        for values, value in sorted(self._values.items()):
-            yield "", dict(zip(self._names, values, strict=True)), value
-        for values, histogram in sorted(self.histograms.items()):
-            yield from histogram.samples(dict(zip(self._names, values, strict=True)))
+        for labels, value in sorted(self._values.items()):
+            yield "", dict(zip(self._names, labels, strict=True)), value
+        for labels, histogram in sorted(self.histograms.items()):
+            yield from histogram.samples(dict(zip(self._names, labels, strict=True)))
 
 
 class Registry:

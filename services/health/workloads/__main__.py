@@ -21,9 +21,11 @@ def main(argv: Sequence[str]) -> int:
         print(f"{len(record.workloads)} units and containers must run again after the update")
         return 0
     failure = steps.check(host, files)
-    for workload, cause in failure.causes.items() if failure else ():
+    if not failure:
+        return 0
+    for workload, cause in failure.causes.items():
         print(f"<3>UNHEALTHY: {workload} {cause}")
-    return 1 if failure else 0
+    return 1
 
 
 if __name__ == "__main__":

@@ -19,6 +19,7 @@ _ORDERLY_EXITS = (0, 130, 137, 143)
 """Success, and the statuses after SIGINT, SIGKILL and SIGTERM."""
 _UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 _HEALTH_DEFAULTS = {"StartPeriod": 0, "Interval": 30e9, "Timeout": 30e9, "Retries": 3}
+"""The engines' defaults for a health check. Times are in nanoseconds."""
 _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
 
 
@@ -39,29 +40,30 @@ class EngineView:
 
     def listed(self, *, starts_at_boot: bool) -> Iterator[Workload]:
         """Yield the containers. A unit's container is left to its unit, except for its health."""
-        for name, found in self.containers.items():
-            if starts_at_boot and _has_policy(found) and not _unit(found):
-                directory = found.get("StaticDir") or os.path.dirname(found["HostnamePath"])
+        for name, container in self.containers.items():
+            if starts_at_boot and _has_policy(container) and not _unit(container):
+                directory = container.get("StaticDir") or os.path.dirname(container["HostnamePath"])
                 yield Workload(self.kind, name, self.user, directory, must_start=True)
-            elif _health(found) or not _unit(found):
+            elif _health(container) or not _unit(container):
                 yield Workload(self.kind, name, self.user)
 
     def observe(self, workload: Workload, now: float) -> Observation:
         """Observe one container."""
-        found = self.containers.get(workload.name)
-        if found is None:
+        container = self.containers.get(workload.name)
+        if container is None:
             is_lost = workload.source and os.path.exists(workload.source)
             cause = f"is unknown to {self.kind}, although its files exist"
             return Observation(Phase.DOWN, cause) if is_lost else _NOT_EXPECTED
-        state = found["State"]
-        started = self._time(found, "StartedAt")
+        state = container["State"]
+        started = self._time(container, "StartedAt")
         if state["Status"] == "running":
-            return _running(found, started, now)
-        if state["Status"] == "paused" or self._was_stopped(found):
+            return _running(container, started, now)
+        if state["Status"] == "paused" or self._was_stopped(container):
             return _NOT_EXPECTED
         # Without a policy, it counts only if something, such as a script, has started it.
-        has_crashed = started and state["ExitCode"] not in _ORDERLY_EXITS and not _unit(found)
-        if not (has_crashed or (workload.must_start and _has_policy(found))):
+        has_crashed = started and state["ExitCode"] not in _ORDERLY_EXITS and not _unit(container)
+        is_expected = has_crashed or (workload.must_start and _has_policy(container))
+        if not is_expected:
             return _NOT_EXPECTED
         if started:
             return Observation(Phase.DOWN, f"has exited with status {state['ExitCode']}", started)
@@ -72,25 +74,25 @@ class EngineView:
     def units_stopped_by_owner(self) -> set[str]:
         """Return the units whose container was stopped in this boot, as by `docker stop`."""
         return {
-            _unit(found)
-            for found in self.containers.values()
-            if self._time(found, "FinishedAt") and self._was_stopped(found)
+            _unit(container)
+            for container in self.containers.values()
+            if self._time(container, "FinishedAt") and self._was_stopped(container)
         }
 
-    def _was_stopped(self, found: Inspection) -> bool:
-        state = found["State"]
+    def _was_stopped(self, container: Inspection) -> bool:
+        state = container["State"]
         # With this policy, a stop before the reboot, as by a drain hook, lasts only until the boot.
-        is_always = found["HostConfig"]["RestartPolicy"]["Name"] == "always"
-        if is_always and not self._time(found, "FinishedAt"):
+        is_always = container["HostConfig"]["RestartPolicy"]["Name"] == "always"
+        if is_always and not self._time(container, "FinishedAt"):
             return False
         if self.kind is Kind.PODMAN:
             return bool(state.get("StoppedByUser"))
-        # Docker Engine has no such field, but would be restarting any other container.
+        # Docker Engine has no such field. Had the container crashed, it would be restarting it.
         return state["Status"] == "exited" and not state["Error"]
 
-    def _time(self, found: Inspection, key: str) -> float:
+    def _time(self, container: Inspection, key: str) -> float:
         """Return a time of the container's state in seconds since the boot, or 0 if it is older."""
-        time = datetime.datetime.fromisoformat(found["State"][key])
+        time = datetime.datetime.fromisoformat(container["State"][key])
         return max(time.timestamp() - self.boot_time, 0)
 
 
@@ -100,44 +102,47 @@ def inspect_all(run: Callable[..., str]) -> list[Inspection]:
     if not (ids := run(*listing).split()):
         return []
     # This fails, but prints the others, if a container of `run --rm` has ended meanwhile.
-    found: list[Inspection] = json.loads(run("container", "inspect", *ids, check=False))
-    missing = set(ids) - {inspection["Id"] for inspection in found}
-    if missing and (left := missing.intersection(run(*listing).split())):
-        found += json.loads(run("container", "inspect", *left))
-    return found
+    inspections: list[Inspection] = json.loads(run("container", "inspect", *ids, check=False))
+    missing = set(ids) - {inspection["Id"] for inspection in inspections}
+    if missing and (still_listed := missing.intersection(run(*listing).split())):
+        inspections += json.loads(run("container", "inspect", *still_listed))
+    return inspections
 
 
 def by_name(inspections: Iterable[Inspection]) -> dict[str, Inspection]:
-    return {found["Name"].removeprefix("/"): found for found in inspections}
+    return {inspection["Name"].removeprefix("/"): inspection for inspection in inspections}
 
 
-def _running(found: Inspection, started: float, now: float) -> Observation:
-    health = _health(found)
-    if health == "starting" and now - started < _longest_start_s(found):
+def _running(container: Inspection, started: float, now: float) -> Observation:
+    health = _health(container)
+    if health == "starting" and now - started < _longest_start_s(container):
         return Observation(Phase.STARTING, started=started)
     if health in ("starting", "unhealthy"):
         return Observation(Phase.DOWN, "is not healthy", started)
-    restarts = found["RestartCount"]
+    restarts = container["RestartCount"]
     return Observation(Phase.RUNNING, started=started, running_since=started, restarts=restarts)
 
 
-def _longest_start_s(found: Inspection) -> float:
+def _longest_start_s(container: Inspection) -> float:
     """Return the time by which the engine has a verdict, if it runs the health check at all."""
-    if found["Config"].get("StartupHealthCheck"):
+    if container["Config"].get("StartupHealthCheck"):
         return float("inf")
-    given = {key: value for key, value in (found["Config"]["Healthcheck"] or {}).items() if value}
+    given = {
+        key: value for key, value in (container["Config"]["Healthcheck"] or {}).items() if value
+    }
     check = _HEALTH_DEFAULTS | given
     attempts = check["Retries"] + 1
-    return float(check["StartPeriod"] + attempts * (check["Interval"] + check["Timeout"])) / 1e9
+    longest_ns = check["StartPeriod"] + attempts * (check["Interval"] + check["Timeout"])
+    return float(longest_ns) / 1e9
 
 
-def _has_policy(found: Inspection) -> bool:
-    return found["HostConfig"]["RestartPolicy"]["Name"] in _RESTART_POLICIES
+def _has_policy(container: Inspection) -> bool:
+    return container["HostConfig"]["RestartPolicy"]["Name"] in _RESTART_POLICIES
 
 
-def _health(found: Inspection) -> str:
-    return str((found["State"].get("Health") or {}).get("Status", ""))
+def _health(container: Inspection) -> str:
+    return str((container["State"].get("Health") or {}).get("Status", ""))
 
 
-def _unit(found: Inspection) -> str:
-    return str((found["Config"]["Labels"] or {}).get(_UNIT_LABEL, ""))
+def _unit(container: Inspection) -> str:
+    return str((container["Config"]["Labels"] or {}).get(_UNIT_LABEL, ""))

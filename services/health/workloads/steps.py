@@ -49,31 +49,33 @@ def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
     now = host.now()
     observations = host.survey(known)
     steady = tuple(
-        key
-        for key, seen in observations.items()
-        if judge.is_steady(seen, now) or (seen.is_unreadable and key in known)
+        workload
+        for workload, seen in observations.items()
+        if judge.is_steady(seen, now) or (seen.is_unreadable and workload in known)
     )
     files.save_findings(replace(files.findings(), failure=None))
-    files.save_record(found := Record(host.version, steady))
-    return found
+    new_record = Record(host.version, steady)
+    files.save_record(new_record)
+    return new_record
 
 
 def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     """Do what this boot needs. Return a failure if the boot must not be marked good."""
-    before = files.record()
-    if not host.is_boot_counted or (before and not _is_update(host, before)):
-        if before and before.version == host.version:
+    earlier = files.record()
+    is_trial_boot = host.is_boot_counted and (not earlier or _is_update(host, earlier))
+    if not is_trial_boot:
+        if earlier and earlier.version == host.version:
             _decide_blame(host, files)
         files.remove_record()
         return None
     # An older release leaves no record.
-    recorded = (*(before.workloads if before else ()), PROBE)
+    recorded = (*(earlier.workloads if earlier else ()), PROBE)
     findings = files.findings()
     counted = judge.counted(recorded, findings)
     failed, running = _wait_for(host, counted, judge.STEADY_S)
     now = host.now()
-    uncounted = host.observe([key for key in recorded if key not in counted])
-    running |= {key for key, seen in uncounted.items() if judge.is_steady(seen, now)}
+    uncounted = host.observe([workload for workload in recorded if workload not in counted])
+    running |= {workload for workload, seen in uncounted.items() if judge.is_steady(seen, now)}
     updated = judge.after_trial(findings, host.version, failed, running)
     with suppress(OSError):  # A full disk must not change the result.
         if updated != findings:
@@ -84,9 +86,9 @@ def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     return updated.failure
 
 
-def _is_update(host: WorkloadHost, before: Record) -> bool:
-    """Going back to an older release is the owner's way out, so nothing is expected of it."""
-    return host.is_development_image or parse_version(host.version) > parse_version(before.version)
+def _is_update(host: WorkloadHost, earlier: Record) -> bool:
+    """Return whether this release is newer. A downgrade, the owner's way out, is not judged."""
+    return host.is_development_image or parse_version(host.version) > parse_version(earlier.version)
 
 
 def _decide_blame(host: WorkloadHost, files: WorkloadFiles) -> None:
@@ -106,7 +108,7 @@ def _wait_for(
         began = host.now()
         host.start_socket_daemons(workloads)
         observations = host.observe(workloads)
-        # A workload that was seen running may have crashed while the others were observed.
+        # Judge as of `began`: a workload may have crashed while the others were observed.
         wait = judge.judge(wait, observations, began, steady_s)
         if wait.failed is not None:
             running = {key for key, seen in observations.items() if seen.phase is Phase.RUNNING}

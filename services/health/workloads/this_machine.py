@@ -43,7 +43,7 @@ class ThisMachine:
         self.version = running_version.running()
         self.is_development_image = development.modification() == development.IMAGE
         self.is_boot_counted = any(any(_ROOT.glob(pattern)) for pattern in _BOOT_COUNT)
-        self._probe_error: str | None = None
+        self._probe_error: str | None = None  # None until the probe has run.
         self._next_probe = 0.0
         self._visited_managers: set[str] = set()
         self._boot_time = time.time() - self.now()
@@ -56,18 +56,20 @@ class ThisMachine:
 
     def survey(self, known: Collection[Workload]) -> Mapping[Workload, Observation]:
         """Observe all workloads. Where they cannot be listed, observe the `known` ones."""
-        found: list[Workload] = []
+        workloads: list[Workload] = []
         for kind, user in _runners():
             try:
                 if kind is Kind.UNIT:
-                    found += units.listed(_manager(user))
+                    workloads += units.listed(_manager(user))
                 else:
-                    starts_at_boot = _of_starter(kind, user, "UnitFileState") == "enabled"
-                    found += self._engine(kind, user).listed(starts_at_boot=starts_at_boot)
+                    starts_at_boot = _starter_property(kind, user, "UnitFileState") == "enabled"
+                    workloads += self._engine(kind, user).listed(starts_at_boot=starts_at_boot)
             except _UNREADABLE as error:
                 print(f"<4>{_describe(kind, user)}: {error}", flush=True)
-                found += (key for key in known if (key.kind, key.user) == (kind, user))
-        return self.observe(found)
+                workloads += (
+                    workload for workload in known if (workload.kind, workload.user) == (kind, user)
+                )
+        return self.observe(workloads)
 
     def observe(self, workloads: Collection[Workload]) -> Mapping[Workload, Observation]:
         """Observe workloads. Those of a manager or an engine that does not answer are down."""
@@ -109,8 +111,8 @@ class ThisMachine:
         engine = _engine_command(workload.kind, workload.user)
         log = _output([*engine, "logs", f"--tail={_LINES}", "--", workload.name])
         # A container that cannot be started logs nothing.
-        error = ("container", "inspect", "--format={{.State.Error}}", "--", workload.name)
-        return log + _output([*engine, *error])
+        show_error = ("container", "inspect", "--format={{.State.Error}}", "--", workload.name)
+        return log + _output([*engine, *show_error])
 
     def _observe_group(
         self, kind: Kind, user: str, workloads: Collection[Workload]
@@ -133,7 +135,8 @@ class ThisMachine:
     def _observe_probe(self) -> Observation:
         if not shutil.which("podman"):  # A brand may leave it out.
             return _NOT_EXPECTED
-        if self._probe_error != "" and self.now() >= self._next_probe:
+        has_succeeded = self._probe_error == ""
+        if not has_succeeded and self.now() >= self._next_probe:
             self._probe_error = probe.run()
             self._next_probe = self.now() + _PROBE_PAUSE_S
         if self._probe_error:
@@ -147,7 +150,7 @@ class ThisMachine:
             return proc.run(argv, base=environment, check=check, timeout=_TIMEOUT_S).text
 
         inspections = containers.inspect_all(run)
-        is_starting = bool(_of_starter(kind, user, "Job"))
+        is_starting = bool(_starter_property(kind, user, "Job"))
         return EngineView(kind, user, containers.by_name(inspections), self._boot_time, is_starting)
 
 
@@ -171,7 +174,10 @@ def _output(argv: list[str]) -> str:
 
 
 def _runners() -> Iterator[tuple[Kind, str]]:
-    """Yield the managers and the engines that may have workloads, with their users."""
+    """Yield the managers and the engines that may have workloads, with their users.
+
+    The user is "" for those of the system.
+    """
     yield Kind.UNIT, ""
     if os.path.isdir("/run/libpod"):
         yield Kind.PODMAN, ""
@@ -213,12 +219,12 @@ def _engine_command(kind: Kind, user: str) -> list[str]:
 
 
 def _is_manager_starting(user: str) -> bool:
-    """At a shutdown, a user's systemd has a job too, but is still active."""
+    """Return whether a user's systemd is starting. At a shutdown it has a job, but is active."""
     unit = f"user@{pwd.getpwnam(user).pw_uid}.service"
     return bool(systemctl.value(unit, "Job")) and not systemctl.is_active(unit)
 
 
-def _of_starter(kind: Kind, user: str, name: str) -> str:
+def _starter_property(kind: Kind, user: str, name: str) -> str:
     """Return a property of the unit that starts containers by their restart policy."""
     return _manager(user, name)[_STARTERS[kind]].get(name, "")
 

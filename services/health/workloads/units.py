@@ -54,9 +54,9 @@ def listed(manager: ServiceManager) -> Iterator[Workload]:
     for name in names:
         values = manager[name]
         triggers = manager.related(name, "TriggeredBy")
-        is_job = any(trigger.endswith((".timer", ".path")) for trigger in triggers)
+        is_scheduled_job = any(trigger.endswith((".timer", ".path")) for trigger in triggers)
         has_file = values["FragmentPath"] and values["Transient"] != "yes"
-        if has_file and (_is_wanted(name, manager) or not is_job):
+        if has_file and (_is_wanted(name, manager) or not is_scheduled_job):
             yield Workload(Kind.UNIT, name, manager.user, _source(name, manager))
 
 
@@ -82,8 +82,8 @@ def _source(name: str, manager: ServiceManager) -> str:
         link = f"{_OWNERS_UNITS}{target}.wants/{name}"
         is_active_target = target.endswith(".target") and target in manager.listed
         # The owner may have started a target of their own by hand.
-        is_of_release = is_active_target and manager[target]["FragmentPath"].startswith("/usr/")
-        if is_of_release and os.path.exists(link):
+        is_vendors = is_active_target and manager[target]["FragmentPath"].startswith("/usr/")
+        if is_vendors and os.path.exists(link):
             return link
     return ""
 
@@ -136,7 +136,10 @@ def _stopped_by_shutdown(manager: ServiceManager) -> list[str]:
 
 
 def _has_stopped_since_record_began(name: str, manager: ServiceManager) -> bool:
-    """At a shutdown, units that are not ordered before the last record stop while it is made."""
+    """Return whether a unit has stopped since the shutdown began to record the workloads.
+
+    Units that are not ordered before the recording unit stop while the record is made.
+    """
     if manager.state(RECORD_UNIT) != "deactivating":
         return False
     began = manager.time(RECORD_UNIT, "ActiveExit")
@@ -163,10 +166,15 @@ def _is_still_configured(workload: Workload) -> bool:
         return False
     if workload.source != _FSTAB:
         return True
-    path = workload.name.rpartition(".")[0].replace("-", "/")
-    point = os.fsdecode(re.sub(rb"\\x(..)", lambda x: bytes([int(x[1], 16)]), f"/{path}".encode()))
-    argv = ("findmnt", "--fstab", "--noheadings", "--mountpoint", point)
+    argv = ("findmnt", "--fstab", "--noheadings", "--mountpoint", _mount_point(workload.name))
     return proc.run(argv, check=False, timeout=TIMEOUT_S).returncode == 0
+
+
+def _mount_point(unit: str) -> str:
+    r"""Undo systemd's escaping of a path: `srv-my\x2ddata.mount` gives /srv/my-data."""
+    path = "/" + unit.rpartition(".")[0].replace("-", "/")
+    unescaped = re.sub(rb"\\x(..)", lambda escape: bytes([int(escape[1], 16)]), path.encode())
+    return os.fsdecode(unescaped)
 
 
 def _why_down(workload: Workload, manager: ServiceManager, uid: int | None) -> str:
@@ -227,11 +235,11 @@ def _waits_for_check(name: str, manager: ServiceManager) -> bool:
     if manager.user:
         return False
     queued: set[str] = set()
-    newest = {CHECK_UNIT}
-    while newest:
-        later = {other for unit in newest for other in manager.related(unit, "Before")}
+    frontier = {CHECK_UNIT}
+    while frontier:
+        later = {other for unit in frontier for other in manager.related(unit, "Before")}
         listed_later = later & manager.listed.keys()
         manager.load(listed_later)
-        newest = {other for other in listed_later if manager[other]["Job"]} - queued
-        queued |= newest
+        frontier = {other for other in listed_later if manager[other]["Job"]} - queued
+        queued |= frontier
     return name in queued

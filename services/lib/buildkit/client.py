@@ -141,14 +141,17 @@ class Client:
             ) from None
         if not workers or not workers[0].platforms:
             raise DaemonError(f"the daemon at {self.address} has no worker")
-        names = ((each.os, each.architecture, each.variant) for each in workers[0].platforms)
+        platforms = (
+            "/".join(filter(None, (platform.os, platform.architecture, platform.variant)))
+            for platform in workers[0].platforms
+        )
         labels = workers[0].labels
         is_docker = self._connection.is_docker or f"{_LABEL}.moby.host-gateway-ip" in labels
         return Daemon(
-            tuple(dict.fromkeys("/".join(filter(None, parts)) for parts in names)),
-            is_docker,
-            is_docker and f"{_LABEL}.snapshotter" not in labels,
-            host_network,
+            platforms=tuple(dict.fromkeys(platforms)),
+            is_docker=is_docker,
+            is_limited=is_docker and f"{_LABEL}.snapshotter" not in labels,
+            host_network=host_network,
         )
 
     def _run(
@@ -183,28 +186,32 @@ class Client:
             f"{CONTROL}/Status", pb.StatusRequest.SerializeToString, pb.StatusResponse.FromString
         )
         solved = threading.Event()
-        seen = threading.Event()
+        has_events = threading.Event()
         solve.add_done_callback(lambda _: solved.set())
 
-        def end_late(stream: grpc.RpcContext, ended: threading.Event) -> None:
+        def cancel_if_late(stream: grpc.RpcContext, ended: threading.Event) -> None:
+            """Cancel the stream unless it ends soon after the build."""
             solved.wait()
-            if not ended.wait(_NO_EVENTS_S) and not (seen.is_set() and ended.wait(_LAST_EVENTS_S)):
-                stream.cancel()
+            if ended.wait(_NO_EVENTS_S):
+                return
+            if has_events.is_set() and ended.wait(_LAST_EVENTS_S):
+                return
+            stream.cancel()
 
         while True:
             stream = status(pb.StatusRequest(ref=ref))
             ended = threading.Event()
-            threading.Thread(target=end_late, args=(stream, ended), daemon=True).start()
+            threading.Thread(target=cancel_if_late, args=(stream, ended), daemon=True).start()
             try:
                 for response in stream:
-                    seen.set()
+                    has_events.set()
                     for event in events(response):
                         for listener in listeners:
                             listener(event)
                 return
             except grpc.RpcError:
                 # The daemon may not know the build yet. Any other failure also ends Solve.
-                if seen.is_set() or solved.wait(0.2):
+                if has_events.is_set() or solved.wait(0.2):
                     return
             finally:
                 ended.set()
@@ -263,6 +270,7 @@ def _resources() -> Iterator[ExitStack]:
 
 
 def _guarded(action: Callable[[], None]) -> None:
+    """Run `action`, and raise its file and encoding errors as BuildKitError."""
     try:
         action()
     except OSError as error:

@@ -52,9 +52,8 @@ class Tls:
 def candidates(env: Mapping[str, str] = os.environ) -> list[str]:
     """Return the addresses at which a daemon may run on this machine, the best one first."""
     folders = [folder for folder in (env.get("XDG_RUNTIME_DIR"), "/run") if folder]
-    paths = [
-        f"{run}/{name}" for name in ("buildkit/buildkitd.sock", "docker.sock") for run in folders
-    ]
+    sockets = ("buildkit/buildkitd.sock", "docker.sock")
+    paths = [f"{folder}/{name}" for name in sockets for folder in folders]
     return [f"unix://{path}" for path in paths if os.path.exists(path)]
 
 
@@ -195,7 +194,8 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
             connection.sendall(request.encode())
             if not (head := _response_head(connection)):
                 return None
-            if head.split()[1:2] != [b"101"]:
+            is_upgraded = head.split()[1:2] == [b"101"]  # HTTP/1.1 101 Switching Protocols
+            if not is_upgraded:
                 server = "podman" if b"libpod" in head.lower() else "the server"
                 raise DaemonError(
                     f"{server} at {address} has no BuildKit", "use buildkitd or Docker Engine"
@@ -223,7 +223,8 @@ def _response_head(connection: socket.socket) -> bytes:
         with suppress(ConnectionResetError):
             byte = connection.recv(1)
         head += byte
-        if not byte or not b"HTTP/".startswith(head[:5]) or len(head) > _MAX_RESPONSE_HEAD:
+        may_be_http = b"HTTP/".startswith(head[: len(b"HTTP/")])
+        if not byte or not may_be_http or len(head) > _MAX_RESPONSE_HEAD:
             return b""
     return head
 
@@ -246,7 +247,8 @@ def _relay(connect: Callable[[], socket.socket]) -> Iterator[str]:
         handle = os.open(folder, os.O_PATH)
         try:
             # The path of a socket is limited to 107 bytes, which TMPDIR may exceed.
-            listener.bind(path := f"/proc/self/fd/{handle}/relay")
+            path = f"/proc/self/fd/{handle}/relay"
+            listener.bind(path)
             listener.listen()
             threading.Thread(target=accept, daemon=True).start()
             yield path

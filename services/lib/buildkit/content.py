@@ -94,7 +94,8 @@ async def _ingest(call: StreamCall, directory: Path, file: BinaryIO) -> None:
         if request.action != WriteRequest.STAT:
             if request.offset == 0:  # The daemon may start again.
                 hashed = hashlib.sha256()
-                file.truncate(file.seek(0))
+                file.seek(0)
+                file.truncate(0)
             if request.offset != file.tell():
                 raise GrpcError(Status.OUT_OF_RANGE, f"write at {request.offset}, not at the end")
             file.write(request.data)
@@ -102,6 +103,7 @@ async def _ingest(call: StreamCall, directory: Path, file: BinaryIO) -> None:
         response = WriteResponse(action=request.action, offset=file.tell(), total=total)
         if request.action == WriteRequest.COMMIT:
             response.digest = f"sha256:{hashed.hexdigest()}"
+            # An empty digest or a total of 0 means that the daemon did not announce one.
             if expected not in ("", response.digest) or total not in (0, file.tell()):
                 raise GrpcError(Status.FAILED_PRECONDITION, f"content {expected} is damaged")
             file.flush()

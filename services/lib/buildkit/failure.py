@@ -63,7 +63,8 @@ def explain(
     location = _location(details, names)
     evidence = "\n".join((message, *log[-1:]))
     hints = (hint for pattern, hint in _HINTS.items() if re.search(pattern, evidence))
-    hint = next(hints, "") if "did not complete" not in message or "exec format" in evidence else ""
+    is_failed_command = "did not complete" in message and "exec format" not in evidence
+    hint = "" if is_failed_command else next(hints, "")
     if location:
         message = f"{location.file}:{location.first}: {message}"
     return BuildError(message, hint, location=location, log=log)
@@ -77,7 +78,9 @@ def _location(details: bytes, names: Mapping[str, str]) -> Location | None:
             source = json.loads(detail.value)
             info = source["info"]
             ranges = source.get("ranges") or ()
-            lines = [end["line"] for each in ranges for end in each.values() if end.get("line")]
+            # A range looks like {"start": {"line": 3}, "end": {"line": 5}}.
+            positions = (position for span in ranges for position in span.values())
+            lines = [position["line"] for position in positions if position.get("line")]
             if lines:
                 text = base64.b64decode(info.get("data", "")).decode("utf-8-sig", "replace")
                 name = names.get(info["filename"], info["filename"])

@@ -34,14 +34,14 @@ def find(directory: Path, tag: str = "") -> str:
     entries = _entries(directory)
     if not tag and len(entries) == 1:
         return str(entries[0]["digest"])
-    return next((str(each["digest"]) for each in entries if _tag(each) == (tag or LATEST)), "")
+    return next((str(entry["digest"]) for entry in entries if _tag(entry) == (tag or LATEST)), "")
 
 
 def put(directory: Path, descriptor: Mapping[str, Any], tag: str) -> None:
     """Point a tag at a manifest, and keep the other tags. Raises BuildKitError and OSError."""
     entry = {**descriptor, "annotations": {**descriptor.get("annotations", {}), _TAG: tag}}
     with locks.held(directory):
-        others = [each for each in _entries(directory) if _tag(each) != tag]
+        others = [other for other in _entries(directory) if _tag(other) != tag]
         index = {"schemaVersion": 2, "manifests": [*others, entry]}
         files.write(directory / "oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
         files.write(directory / "index.json", json.dumps(index, sort_keys=True).encode())
@@ -55,7 +55,7 @@ def _entries(directory: Path) -> list[dict[str, Any]]:
     path = directory / "index.json"
     try:
         entries = list(json.loads(path.read_bytes().strip() or "{}").get("manifests") or ())
-        for entry in entries:
+        for entry in entries:  # Both calls raise if the entry is malformed.
             blob_path(directory, entry["digest"])
             _tag(entry)
     except FileNotFoundError:

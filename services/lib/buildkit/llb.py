@@ -296,7 +296,8 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
         if missing := [needed for needed in node.inputs if needed not in digests]:
             todo += missing
             continue
-        op = pb.Op(inputs=[pb.Input(digest=digests[needed]) for needed in todo.pop().inputs])
+        todo.pop()
+        op = pb.Op(inputs=[pb.Input(digest=digests[needed]) for needed in node.inputs])
         op.MergeFrom(node.op)
         if op.HasField("exec") and host_network and op.exec.network == pb.Exec.DEFAULT:
             op.exec.network = pb.Exec.HOST
@@ -306,7 +307,8 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
             directories[op.source.identifier.removeprefix("local://")] = node.directory
         uses_host |= op.exec.network == pb.Exec.HOST
         data = op.SerializeToString(deterministic=True)
-        digest = digests[node] = f"sha256:{hashlib.sha256(data).hexdigest()}"
+        digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
+        digests[node] = digest
         if digest not in definition.metadata:
             definition.ops.append(data)
         definition.metadata[digest].description["llb.customname"] = node.name

@@ -19,11 +19,12 @@ _FLAGS = {stat.S_ISUID: 1 << 23, stat.S_ISGID: 1 << 22, stat.S_ISVTX: 1 << 20}
 def to_go(mode: int) -> int:
     """Return Go's mode. A socket becomes a regular file, as it does with Docker's clients."""
     flags = sum(go for unix, go in _FLAGS.items() if mode & unix)
-    return _TYPES.get(stat.S_IFMT(mode), 0) | flags | mode & 0o777
+    return _TYPES.get(stat.S_IFMT(mode), 0) | flags | (mode & 0o777)
 
 
 @functools.cache
 def from_go(mode: int) -> int:
     """Return the Unix mode."""
     kind = next((unix for unix, go in _TYPES.items() if mode & go == go), stat.S_IFREG)
-    return kind | sum(unix for unix, go in _FLAGS.items() if mode & go) | mode & 0o777
+    flags = sum(unix for unix, go in _FLAGS.items() if mode & go)
+    return kind | flags | (mode & 0o777)

@@ -88,10 +88,14 @@ class SolvePlan:
         The daemon takes a file with the same size and time for unchanged. Reproducible builds often
         fix the times of their sources, so they get a new key, as do builds without the cache.
         """
-        strict = {"no-cache", "build-arg:SOURCE_DATE_EPOCH"} & set(self.request.frontend_attrs)
-        if strict or self._epoch is not None:
+        strict_options = {"no-cache", "build-arg:SOURCE_DATE_EPOCH"} & set(
+            self.request.frontend_attrs
+        )
+        if strict_options or self._epoch is not None:
             return self.request.session
-        paths = [str(path.resolve()) for n, path in self.directories.items() if n != "dockerfile"]
+        paths = [
+            str(path.resolve()) for name, path in self.directories.items() if name != "dockerfile"
+        ]
         return hashlib.sha256(repr((socket.gethostname(), paths)).encode()).hexdigest()
 
     def allow(self, entitlement: str) -> None:
@@ -144,7 +148,8 @@ class SolvePlan:
                 return {"context": spec.context, "filename": str(spec.file or _FILE_NAMES[0])}
             name = self._offer_dockerfile(spec, None)
             return {"context": spec.context, "filename": name, "dockerfilekey": "dockerfile"}
-        self._offer("context", context := Path(spec.context))
+        context = Path(spec.context)
+        self._offer("context", context)
         return {"filename": self._offer_dockerfile(spec, context)}
 
     def _offer_dockerfile(self, spec: Dockerfile, context: Path | None) -> str:
@@ -153,7 +158,7 @@ class SolvePlan:
         text = spec.text
         if text is None:
             assert context
-            file = file or next((p for n in _FILE_NAMES if (p := context / n).exists()), None)
+            file = file or _first_existing([context / name for name in _FILE_NAMES])
             if file is None:
                 raise BuildKitError(
                     f"{context} has no Dockerfile or Containerfile", "name the file with --file"
@@ -162,7 +167,7 @@ class SolvePlan:
         ignore_files = [Path(f"{file}.dockerignore")] if file else []
         if context:
             ignore_files += [context / ".dockerignore", context / ".containerignore"]
-        ignore_file = spec.ignore_file or next((p for p in ignore_files if p.exists()), None)
+        ignore_file = spec.ignore_file or _first_existing(ignore_files)
         folder = Path(self._resources.enter_context(tempfile.TemporaryDirectory()))
         name = file.name if file and re.fullmatch(r"[\w.-]+", file.name) else _FILE_NAMES[0]
         (folder / name).write_bytes(_checked_text(text, file or name))
@@ -200,7 +205,8 @@ class SolvePlan:
         attrs = dict(self._image_attrs) if kind in _IMAGES else {}
         if self._epoch is not None:
             attrs["source-date-epoch"] = str(self._epoch)
-            attrs |= {"rewrite-timestamp": "true"} if kind in _IMAGES else {}
+            if kind in _IMAGES:
+                attrs["rewrite-timestamp"] = "true"
         attrs |= output.attrs
         if kind in ("image", "registry"):
             kind = self._stored_image(output, attrs)
@@ -216,6 +222,7 @@ class SolvePlan:
         self.request.exporters.add(type=kind, attrs=attrs)
 
     def _stored_image(self, output: Output, attrs: dict[str, str]) -> str:
+        """Complete `attrs` for an image that is stored or pushed. Return the exporter's name."""
         if output.dest is not None:
             raise BuildKitError(f"an output of type {output.type} has no dest", "use the type oci")
         if output.type == "registry":
@@ -229,6 +236,7 @@ class SolvePlan:
         return "moby" if self._daemon.is_docker else "image"
 
     def _deliver(self, output: Output, attrs: dict[str, str]) -> None:
+        """Prepare to receive an output as an archive, a directory of files, or an OCI layout."""
         dest = output.dest
         index = len(self.request.exporters)
         if dest is None:
@@ -251,8 +259,9 @@ class SolvePlan:
             raise BuildKitError("a build can write only one OCI layout")
         else:
             self.stores[_LAYOUT_STORE] = Store(dest, writable=True)
-            name = attrs.get("name", "").partition(",")[0]
-            self._image_tag = name.rpartition("/")[2].partition(":")[2] or layout.LATEST
+            first_name = attrs.get("name", "").partition(",")[0]  # Such as host:5000/app:1.0
+            _, _, tag = first_name.rpartition("/")[2].partition(":")
+            self._image_tag = tag or layout.LATEST
 
     def _open(self, dest: Path | BinaryIO) -> BinaryIO:
         if not isinstance(dest, Path):
@@ -285,7 +294,10 @@ class SolvePlan:
                 attrs["src"] = self._cache_store(cache.directory, writable=False)
             self.request.cache.imports.add(type=cache.type, attrs=attrs)
         if self.request.frontend and self.request.cache.imports:
-            entries = [{"Type": c.type, "Attrs": dict(c.attrs)} for c in self.request.cache.imports]
+            entries = [
+                {"Type": imported.type, "Attrs": dict(imported.attrs)}
+                for imported in self.request.cache.imports
+            ]
             self.request.frontend_attrs["cache-imports"] = json.dumps(entries)
 
     @staticmethod
@@ -318,6 +330,10 @@ class SolvePlan:
                 layout.put(directory, json.loads(manifest), tag)
 
 
+def _first_existing(paths: Sequence[Path]) -> Path | None:
+    return next((path for path in paths if path.exists()), None)
+
+
 def _checked_text(data: bytes, name: Path | str) -> bytes:
     """Return a Dockerfile or an ignore file, which must be UTF-8 except in comments.
 
@@ -335,7 +351,7 @@ def _check_destination(path: Path, *, directory: bool) -> None:
     if path.exists() and path.is_dir() != directory:
         raise BuildKitError(f"the destination {path} is {'not ' if directory else ''}a directory")
     if path.exists() and not directory and not path.is_file():
-        return
+        return  # A device or a pipe is written in place.
     start = path.absolute() if directory else path.resolve().parent
     folder = next(filter(Path.exists, (start, *start.parents)))
     if not folder.is_dir() or not os.access(folder, os.W_OK):

@@ -63,7 +63,7 @@ def methods(targets: Mapping[int, Target], delivered: set[int]) -> list[Method]:
 
 async def _receive_tree(call: StreamCall, top: Path) -> None:
     writer = TreeWriter(top)
-    listed = False
+    is_listing_complete = False
     try:
         async for message in call:
             packet = Packet.FromString(message)
@@ -72,10 +72,10 @@ async def _receive_tree(call: StreamCall, top: Path) -> None:
             elif packet.type != Packet.STAT:
                 raise GrpcError(Status.UNKNOWN, packet.data.decode(errors="replace"))
             elif not packet.HasField("stat"):
-                listed = True
+                is_listing_complete = True
             elif (number := writer.add(packet.stat)) is not None:
                 call.write(Packet(type=Packet.REQUEST, id=number).SerializeToString())
-            if listed and not writer.incomplete:
+            if is_listing_complete and not writer.incomplete:
                 writer.finish()
                 return
         raise GrpcError(Status.UNKNOWN, "the directory is incomplete")
@@ -108,10 +108,11 @@ class TreeWriter:
             BuildKitError: the entry is not inside the tree, or a directory is in its place.
         """
         parent, slash, name = info.path.rpartition(b"/")
-        inside = name not in (b"", b".", b"..") and (not slash or self._is(parent, stat.S_IFDIR))
+        has_known_parent = not slash or self._has_entry(parent, stat.S_IFDIR)
+        inside = has_known_parent and name not in (b"", b".", b"..")
         kind = stat.S_IFMT(modes.from_go(info.mode))
         hard_link = kind == stat.S_IFREG and info.link
-        if hard_link and not self._is(info.link, stat.S_IFREG):
+        if hard_link and not self._has_entry(info.link, stat.S_IFREG):
             inside = False
         if not inside or info.path in self._entries or b"\0" in info.path:
             raise BuildKitError(f"the daemon sent the invalid entry {os.fsdecode(info.path)!r}")
@@ -130,7 +131,8 @@ class TreeWriter:
             path.unlink(missing_ok=True)
             path.mkdir(0o700)
             return None
-        path = self._staged[info.path] = path.with_name(f"{self._prefix}{number}")
+        path = path.with_name(f"{self._prefix}{number}")
+        self._staged[info.path] = path
         if kind == stat.S_IFLNK:
             path.symlink_to(os.fsdecode(info.link))
         elif hard_link:
@@ -180,7 +182,7 @@ class TreeWriter:
             with suppress(OSError):
                 path.unlink()
 
-    def _is(self, path: bytes, kind: int) -> bool:
+    def _has_entry(self, path: bytes, kind: int) -> bool:
         info = self._entries.get(path)
         return info is not None and stat.S_IFMT(modes.from_go(info.mode)) == kind
 

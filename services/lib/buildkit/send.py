@@ -36,8 +36,10 @@ def methods(directories: Mapping[str, Path]) -> list[Method]:
         name = "".join(header(call, "dir-name"))
         if name not in directories:
             raise GrpcError(Status.NOT_FOUND, f"the client offers no directory {name}")
-        filters = (header(call, f) for f in ("include-patterns", "exclude-patterns", "followpaths"))
-        await _Sender(call).run(walk(str(directories[name]), *filters))
+        include = header(call, "include-patterns")
+        exclude = header(call, "exclude-patterns")
+        follow = header(call, "followpaths")
+        await _Sender(call).run(walk(str(directories[name]), include, exclude, follow))
 
     return [method("/moby.filesync.v1.FileSync/DiffCopy", Kind.BIDI, Packet.FromString, copy)]
 
@@ -55,7 +57,7 @@ class _Sender:
     async def _send(self, packet: Packet) -> None:
         await self._call.send(packet.SerializeToString())
         self._sent += 1
-        if not self._sent % _BATCH:
+        if self._sent % _BATCH == 0:
             await asyncio.sleep(0)
 
     async def _list(self, entries: Iterator[WalkedFile]) -> None:
@@ -67,7 +69,7 @@ class _Sender:
                 continue  # An editor has just removed its temporary file.
             await self._send(packet)
             number += 1
-        await self._send(Packet())
+        await self._send(Packet())  # The empty STAT packet that ends the list.
 
     def _describe(self, number: int, path: str, entry: os.DirEntry[str]) -> Packet:
         status = entry.stat(follow_symlinks=False)

@@ -40,6 +40,7 @@ _LIMITS = Limits(
     handshake_timeout=_UNLIMITED,
 )
 _SERVING = b"\x08\x01"
+"""A serialised `grpc.health.v1.HealthCheckResponse` with the status SERVING."""
 
 
 def method(
@@ -70,13 +71,13 @@ class Session:
         # The daemon drops a session that does not answer its health checks.
         health = method("/grpc.health.v1.Health/Check", Kind.UNARY, bytes, _healthy)
         self._methods = [
-            replace(each, handler=self._guarded(each.handler)) for each in (health, *methods)
+            replace(served, handler=self._guarded(served.handler)) for served in (health, *methods)
         ]
 
     @property
     def paths(self) -> list[str]:
         """The paths of the methods, which the client announces when it opens the session."""
-        return [each.path for each in self._methods]
+        return [served.path for served in self._methods]
 
     @contextmanager
     def serving(self, connection: socket.socket) -> Iterator[None]:
@@ -100,7 +101,7 @@ class Session:
     async def _serve(self, connection: socket.socket, stop: asyncio.Future[None]) -> None:
         server = Server(MethodTable(self._methods), limits=_LIMITS)
         await asyncio.get_running_loop().connect_accepted_socket(
-            lambda: Link(server, server.router, None, True), connection
+            lambda: Link(server, server.router, tls=None, plain=True), connection
         )
         await stop
         await server.stop(grace=0)

@@ -30,40 +30,46 @@ def walk(
     """
     try:
         followed = follow_links(top, follow)
-        included = Matcher([*include, *(() if "." in followed else followed)])
-        excluded = Matcher(exclude)
+        includes = Matcher([*include, *(() if "." in followed else followed)])
+        excludes = Matcher(exclude)
     except PatternError as error:
         raise BuildKitError(error.message, error.hint) from None
-    pending: list[WalkedFile] = []
-    """The skipped directories above the current entry."""
+    skipped_parents: list[WalkedFile] = []
+    # Each open directory has its path, its remaining entries, and the states of both matchers.
     stack = [("", _listing(top), 0, 0)]
     while stack:
-        prefix, entries, parent_in, parent_out = stack[-1]
+        prefix, entries, parent_include, parent_exclude = stack[-1]
         for entry in entries:
             path = prefix + entry.name
-            is_in, state_in = included.match(path, parent_in) if included else (True, 0)
-            is_out, state_out = excluded.match(path, parent_out) if excluded else (False, 0)
-            if selected := is_in and not is_out:
-                yield from pending
-                pending.clear()
+            is_included, include_state = (
+                includes.match(path, parent_include) if includes else (True, 0)
+            )
+            is_excluded, exclude_state = (
+                excludes.match(path, parent_exclude) if excludes else (False, 0)
+            )
+            selected = is_included and not is_excluded
+            if selected:
+                yield from skipped_parents
+                skipped_parents.clear()
                 yield path, entry
             if (
                 entry.is_dir(follow_symlinks=False)
-                and (is_in or included.may_change_below(path, False))
-                and (not is_out or excluded.may_change_below(path, True))
+                and (is_included or includes.may_change_below(path, selected=False))
+                and (not is_excluded or excludes.may_change_below(path, selected=True))
             ):
                 try:
-                    stack.append((f"{path}/", _listing(entry.path), state_in, state_out))
+                    stack.append((f"{path}/", _listing(entry.path), include_state, exclude_state))
                 except (PermissionError, FileNotFoundError):
                     if selected:
                         raise
                     continue
                 if not selected:
-                    pending.append((path, entry))
-                break
+                    skipped_parents.append((path, entry))
+                break  # Go on in the subdirectory. This one's iterator keeps its place.
         else:
             stack.pop()
-            del pending[-1:]
+            if skipped_parents:
+                skipped_parents.pop()
 
 
 def _listing(directory: str) -> Iterator[os.DirEntry[str]]:
@@ -97,6 +103,7 @@ def follow_links(top: str, paths: Iterable[str]) -> list[str]:
 
 
 def _inside(path: str) -> str:
+    """Normalise a path as if the top were the root: `/a/../../b` gives `b`."""
     return posixpath.normpath(f"/{path.lstrip('/')}")[1:] or "."
 
 

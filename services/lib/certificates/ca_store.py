@@ -58,7 +58,8 @@ class Certificate:
 
     @property
     def _certificate(self) -> bytes:
-        return self.der.removesuffix(split(self.der)[1])
+        _, trust_settings = split(self.der)
+        return self.der.removesuffix(trust_settings)
 
     def is_valid(self) -> bool:
         """Return whether OpenSSL reads it. One that it cannot read makes a whole bundle useless."""
@@ -90,20 +91,20 @@ def parse(path: str, content: bytes) -> Source:
     Raises:
         CertificateError: the file is neither PEM nor DER, or a certificate in it is damaged.
     """
-    found: tuple[Certificate, ...]
+    certificates: tuple[Certificate, ...]
     if content.startswith(_DER_SEQUENCE):
-        found = (Certificate(content),)
+        certificates = (Certificate(content),)
         complete = True
     elif b"-----BEGIN " in content:
-        found = tuple(certificate for _, certificate in read_bundle(content))
-        complete = len(found) == len(_BEGIN.findall(content))
+        certificates = tuple(certificate for _, certificate in read_bundle(content))
+        complete = len(certificates) == len(_BEGIN.findall(content))
     else:
         textfile.decode(content, path, CertificateError)  # This names a wrong encoding.
-        found = ()
+        certificates = ()
         complete = False
-    if not complete or not all(certificate.is_valid() for certificate in found):
+    if not complete or not all(certificate.is_valid() for certificate in certificates):
         raise CertificateError(f"{path} is not a valid certificate in PEM or DER format")
-    return Source(path, content, found)
+    return Source(path, content, certificates)
 
 
 def read_bundle(content: bytes) -> Iterator[tuple[str, Certificate]]:
@@ -142,11 +143,12 @@ def links(sources: Iterable[Source], taken: Collection[str] = ()) -> dict[str, s
     for source in sources:
         directory, _, name = source.path.rpartition("/")
         if directory != STORE:
-            name = first = link_name(source.path)
+            name = link_name(source.path)
+            stem = name.removesuffix(".pem")
             number = 1
             while name in targets or name in taken:
                 number += 1
-                name = f"{first.removesuffix('.pem')}-{number}.pem"
+                name = f"{stem}-{number}.pem"
             targets[name] = source.path
         contents[name] = source.content
     return targets | _hash_links(contents)

@@ -69,7 +69,7 @@ def issue(
     key = key or signing_key.public_key()
     extensions: list[x509.ExtensionType] = [
         key_id or x509.SubjectKeyIdentifier.from_public_key(key),
-        x509.BasicConstraints(ca, 0 if ca else None),
+        x509.BasicConstraints(ca, path_length=0 if ca else None),
     ]
     # BoringSSL does not trust a self-signed certificate whose key usage forbids signing it.
     if ca or issuer:
@@ -93,9 +93,9 @@ def issue(
         not_valid_before=datetime.fromtimestamp(max(not_before, 0), UTC),
         not_valid_after=datetime.fromtimestamp(not_after, UTC),
     )
-    for each in extensions:
-        critical = isinstance(each, x509.BasicConstraints | x509.KeyUsage)
-        builder = builder.add_extension(each, critical)
+    for value in extensions:
+        critical = isinstance(value, x509.BasicConstraints | x509.KeyUsage)
+        builder = builder.add_extension(value, critical)
     return encode_certificates([builder.sign(signing_key, _digest(signing_key))])
 
 
@@ -148,7 +148,7 @@ def load_certificates(text: str) -> list[x509.Certificate]:
 
 
 def load_key(text: str, password: bytes | None = None) -> PrivateKey:
-    """Raises PkiError."""
+    """Return the private key of a PEM text. Raises PkiError."""
     try:
         key = serialization.load_pem_private_key(text.encode(), password)
     except _INVALID:
@@ -159,7 +159,7 @@ def load_key(text: str, password: bytes | None = None) -> PrivateKey:
 
 
 def load_public_key(text: str) -> PublicKey:
-    """Raises PkiError."""
+    """Return the public key of a PEM text. Raises PkiError."""
     try:
         return _supported(serialization.load_pem_public_key(text.encode()))
     except _INVALID:

@@ -39,8 +39,8 @@ def parse_duration(
     quoted = quote_text(text)
     body = text[1:] if text[:1] in ("-", "+") else text
     nanos = 0.0
-    at = 0
-    while term := re.compile(_TERM).match(body, at):
+    position = 0
+    while term := re.compile(_TERM).match(body, position):
         number, unit = term.groups()
         if not unit:
             is_last_term = term.end() == len(body)
@@ -48,12 +48,12 @@ def parse_duration(
             if not means_seconds:
                 raise GoError(f"time: missing unit in duration {quoted}")
             unit = "s"
-        size = _UNITS.get(unit) or _LONG_UNITS.get(unit.removeprefix(" ").lower())
-        if size is None:
+        unit_nanos = _UNITS.get(unit) or _LONG_UNITS.get(unit.removeprefix(" ").lower())
+        if unit_nanos is None:
             raise GoError(f"time: unknown unit {quote_text(unit)} in duration {quoted}")
-        nanos = nanos + float(number) * size
-        at = term.end()
-    is_malformed = not body or at < len(body)
+        nanos = nanos + float(number) * unit_nanos
+        position = term.end()
+    is_malformed = not body or position < len(body)
     is_too_long = nanos / _SECOND > maximum or math.isinf(nanos)
     if is_malformed or is_too_long:
         raise GoError(f"time: invalid duration {quoted}")

@@ -66,7 +66,9 @@ class Flag(NamedTuple):
     def initial(self) -> Any:
         """The value if it is not set. Without a default, that is False, `()` or None."""
         if self.default is None:
-            return () if self.repeated else False if self.parse is boolean else None
+            if self.repeated:
+                return ()
+            return False if self.parse is boolean else None
         is_text = self.default and isinstance(self.default, str)
         return self.parse(self.default) if is_text else self.default
 
@@ -184,8 +186,9 @@ def parse(
                 raise FlagError(message) from None
             origins[flag.name] = flag.variable
     values = {name: given.get(name, flag.initial) for name, flag in declared.items()}
-    unset = (name for name, f in declared.items() if f.required and values[name] in (None, "", ()))
-    return Parsed(tuple(args), values, origins, scanner.dash, tuple(f"--{n}" for n in unset))
+    required = (name for name, flag in declared.items() if flag.required)
+    missing = tuple(f"--{name}" for name in required if values[name] in (None, "", ()))
+    return Parsed(tuple(args), values, origins, scanner.dash, missing)
 
 
 def scan(argv: Sequence[str], flags: Iterable[Flag], dialect: Dialect = GO) -> Iterator[Token]:
@@ -203,14 +206,16 @@ def first_argument(
     takes_value: dict[str, bool] = {}
     for flag in flags:
         for name in filter(None, (flag.name, flag.short)):
-            dashes = ("-", "--") if not dialect.pflag else ("--",) if name == flag.name else ("-",)
+            pflag_dash = "--" if name == flag.name else "-"
+            dashes = (pflag_dash,) if dialect.pflag else ("-", "--")
             takes_value |= {dash + name: flag.takes_value for dash in dashes}
     index = 0
     while index < len(argv) and (word := argv[index]) != "--":
         if not is_flag(word):
             return index
-        guess = greedy and "=" not in word and (word.startswith("--") or len(word) == 2)
-        index += 2 if takes_value.get(word, guess) else 1
+        is_single_flag = word.startswith("--") or len(word) == len("-x")
+        unknown_takes_value = greedy and is_single_flag and "=" not in word
+        index += 2 if takes_value.get(word, unknown_takes_value) else 1
     return None
 
 
@@ -222,7 +227,8 @@ def is_flag(word: str) -> bool:
 def _store(given: dict[str, Any], flag: Flag, text: str) -> None:
     value = flag.parse(text)
     if flag.repeated:
-        value = (*given.get(flag.name, ()), *(value if isinstance(value, tuple) else (value,)))
+        added = value if isinstance(value, tuple) else (value,)
+        value = (*given.get(flag.name, ()), *added)
     given[flag.name] = value
 
 
@@ -248,20 +254,23 @@ class _Scanner:
 
     def __iter__(self) -> Iterator[Token]:
         dialect = self._dialect
-        count = 0
-        escaped = False
+        argument_count = 0
+        is_after_dashes = False
         for word in self._words:
-            ended = escaped or 0 < dialect.flags_end_after <= count
+            flags_ended = is_after_dashes or 0 < dialect.flags_end_after <= argument_count
             if word == dialect.resume:
-                escaped = False
-            elif word == "--" and not ended:
-                self.dash = count if self.dash is None else self.dash
-                escaped = True
-            elif is_flag(word) and not ended and (tokens := self._flags(word, count)):
+                is_after_dashes = False
+            elif word == "--" and not flags_ended:
+                if self.dash is None:
+                    self.dash = argument_count
+                is_after_dashes = True
+            elif (
+                is_flag(word) and not flags_ended and (tokens := self._flags(word, argument_count))
+            ):
                 yield from tokens
             elif dialect.arguments:
-                count += 1
-                yield Token(None, word, "--" if escaped else "")
+                argument_count += 1
+                yield Token(None, word, "--" if is_after_dashes else "")
             else:
                 hint = f"write --FLAG={word}" if word in ("true", "false") else ""
                 raise FlagError(f"unexpected argument {quote_text(word)}", hint)
@@ -287,9 +296,12 @@ class _Scanner:
         raise UnknownFlagError(f"{problem}: {shown}", name)
 
     def _is_combination(self, word: str) -> bool:
+        """Return whether all letters are shorthands, up to the first that takes a value."""
         for letter in word[1:].partition("=")[0]:
-            if letter not in self._shorts or self._shorts[letter].takes_value:
-                return letter in self._shorts
+            if letter not in self._shorts:
+                return False
+            if self._shorts[letter].takes_value:
+                return True
         return True
 
     def _shorthands(self, word: str) -> list[Token]:
@@ -312,7 +324,7 @@ class _Scanner:
         if self._dialect.one_spelling and first != spelling:
             raise FlagError(f"Cannot use two forms of the same flag: {flag.short} {flag.name}")
         if text is None:
-            text = next(self._words, None) if flag.takes_value else flag.alone or "true"
+            text = next(self._words, None) if flag.takes_value else (flag.alone or "true")
         if text is None:
             raise FlagError(f"flag needs an argument: {shown}")
         return Token(flag, text, spelling)

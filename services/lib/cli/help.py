@@ -8,6 +8,9 @@ from collections.abc import Iterable, Mapping
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 
+_GAP = 2
+_MIN_TEXT_WIDTH = 20
+
 
 def sections(parts: Mapping[str, str | Iterable[str]], indent: str = "  ") -> str:
     """Return `TITLE:` and the indented lines of each part that has any, without a final newline."""
@@ -16,7 +19,7 @@ def sections(parts: Mapping[str, str | Iterable[str]], indent: str = "  ") -> st
         for title, body in parts.items()
     }
     return "\n\n".join(
-        "\n".join([f"{title}:", *(line and indent + line for line in lines)])
+        "\n".join([f"{title}:", *(indent + line if line else "" for line in lines)])
         for title, lines in bodies.items()
         if lines
     )
@@ -27,11 +30,12 @@ def columns(rows: Iterable[tuple[str, str]], width: int = 0) -> list[str]:
     pairs = list(rows)
     if not (width and pairs):
         return table_lines(pairs)
-    free = max(width - 2 - max(len(name) for name, _ in pairs), 20)
+    name_width = max(len(name) for name, _ in pairs)
+    text_width = max(width - name_width - _GAP, _MIN_TEXT_WIDTH)
     return table_lines(
-        ("" if index else name, line)
+        (name if index == 0 else "", line)
         for name, text in pairs
-        for index, line in enumerate(textwrap.wrap(text, free) or [""])
+        for index, line in enumerate(textwrap.wrap(text, text_width) or [""])
     )
 
 

@@ -50,4 +50,6 @@ def format_table(rows: Iterable[Iterable[object]], *, tabs: bool = False) -> str
 
 
 def _to_tab_stop(cell: str, width: int) -> str:
-    return cell + "\t" * (width // _TAB + 1 - len(cell) // _TAB)
+    next_column_stop = width // _TAB + 1
+    stops_passed = len(cell) // _TAB
+    return cell + "\t" * (next_column_stop - stops_passed)

@@ -14,6 +14,7 @@ _PAGE = 0x1000
 _PE_AT = 0x40
 _OPTIONAL = struct.Struct("<H2x5IQ2I6H4I2H4Q2I128x")
 """The optional header of PE32+, with 16 empty data directories."""
+_SECTION = struct.Struct("<8s4I12xI")
 _EXECUTABLE = 0x22
 _PE32_PLUS = 0x20B
 _EFI_APPLICATION = 10
@@ -43,14 +44,22 @@ def build(arguments: str, architecture: Architecture = architectures.DEFAULT) ->
     body = b""
     for number, (name, content, flags) in enumerate(sections, 1):
         stored = content + bytes(-len(content) % _SECTOR)
-        place = (len(content), number * _PAGE, len(stored), _SECTOR + len(body))
-        table += struct.pack("<8s4I12xI", name, *place, flags)
+        address = number * _PAGE
+        file_offset = _SECTOR + len(body)  # The headers take the first sector.
+        table += _SECTION.pack(name, len(content), address, len(stored), file_offset, flags)
         body += stored
     optional = _OPTIONAL.pack(
-        *(_PE32_PLUS, _SECTOR, len(body) - _SECTOR, 0, _PAGE, _PAGE),  # sizes and entry point
-        *(0, _PAGE, _SECTOR, *[0] * 7),  # base address, alignments and versions
-        *((len(sections) + 1) * _PAGE, _SECTOR, 0, _EFI_APPLICATION, _NX_COMPATIBLE),
-        *(*[0] * 5, 16),  # stack, heap, loader flags and the number of directories
+        _PE32_PLUS,
+        *(_SECTOR, len(body) - _SECTOR, 0),  # the sizes of code, data and uninitialised data
+        *(_PAGE, _PAGE, 0),  # the addresses of the entry point, the code and the image
+        *(_PAGE, _SECTOR),  # the alignment of sections in memory and in the file
+        *[0] * 7,  # versions
+        *((len(sections) + 1) * _PAGE, _SECTOR),  # the sizes of the image and the headers
+        0,  # checksum
+        _EFI_APPLICATION,
+        _NX_COMPATIBLE,
+        *[0] * 5,  # the sizes of stack and heap, and loader flags
+        16,  # the number of data directories
     )
     coff = struct.pack("<4s2H12x2H", b"PE", machine, len(sections), len(optional), _EXECUTABLE)
     dos = b"MZ".ljust(_PE_AT - 4, b"\0") + struct.pack("<I", _PE_AT)

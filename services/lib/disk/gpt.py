@@ -22,6 +22,9 @@ _SIGNATURE = b"EFI PART"
 _REVISION = 0x00010000
 _TABLE_SECTORS = ENTRIES * _ENTRY.size // SECTOR
 _MAX_ENTRIES_BYTES = 1 << 20
+_MAX_ENTRIES_LBA = 1 << 50
+_MAX_LABEL_BYTES = 72
+_GUID_BYTES = 16
 FIRST_USABLE = 2 + _TABLE_SECTORS
 
 READ_ONLY = 1 << 60
@@ -71,18 +74,18 @@ class Table:
 
     def __post_init__(self) -> None:
         """Raise GptError if partitions overlap or extend past the usable area."""
-        at = self.first_usable
+        next_free = self.first_usable
         if len(self.partitions) > ENTRIES:
             raise GptError(f"a partition table holds at most {ENTRIES} partitions")
         for part in sorted(self.partitions, key=lambda part: part.first):
-            if part.first < at or part.last < part.first:
+            if part.first < next_free or part.last < part.first:
                 raise GptError(
                     f"partition {part.label} overlaps the preceding partition or the table"
                 )
-            at = part.last + 1
-            if len(part.label.encode("utf-16-le")) > 72:
+            next_free = part.last + 1
+            if len(part.label.encode("utf-16-le")) > _MAX_LABEL_BYTES:
                 raise GptError(f"the label {part.label} is too long")
-        if at > self.sectors - _TABLE_SECTORS - 1:
+        if next_free > self.sectors - _TABLE_SECTORS - 1:
             raise GptError(f"a disk of {self.sectors} sectors is too small for its partitions")
 
 
@@ -128,8 +131,9 @@ class TableCopy:
         header = _Header(*_HEADER.unpack(raw))
         size = header.entry_count * header.entry_size
         plausible = size <= _MAX_ENTRIES_BYTES and header.entry_size >= _ENTRY.size
-        if plausible and header.my_lba == sector and header.entries_lba < 1 << 50:
+        if plausible and header.my_lba == sector and header.entries_lba < _MAX_ENTRIES_LBA:
             copy = cls(header, read_at(size, header.entries_lba * sector_size), sector_size)
+            # Packing computes both checksums anew, so equal bytes prove them right.
             if len(copy.entries) == size and copy._packed_header() == raw:
                 return copy
         raise GptError("the partition table is damaged: a checksum is wrong")
@@ -150,20 +154,21 @@ class TableCopy:
 
     def with_uuid(self, number: int, uuid: UUID) -> TableCopy:
         """Return a copy with a new UUID for one partition. All other bytes are preserved."""
-        start = (number - 1) * self.header.entry_size + 16
-        return replace(
-            self, entries=self.entries[:start] + uuid.bytes_le + self.entries[start + 16 :]
-        )
+        start = (number - 1) * self.header.entry_size + _GUID_BYTES  # After the type's GUID.
+        end = start + _GUID_BYTES
+        return replace(self, entries=self.entries[:start] + uuid.bytes_le + self.entries[end:])
 
     def as_primary(self, last_sector: int) -> bytes:
         """Encode the header and then the entries, to be written at sector 1."""
-        return self._header_sector(1, last_sector, 2) + self._whole_sectors(self.entries)
+        header = self._header_sector(my_lba=1, alternate_lba=last_sector, entries_lba=2)
+        return header + self._whole_sectors(self.entries)
 
     def as_backup(self, last_sector: int) -> bytes:
         """Encode the entries and then the header, to be written at the very end of the disk."""
         entries = self._whole_sectors(self.entries)
         entries_lba = last_sector - len(entries) // self.sector_size
-        return entries + self._header_sector(last_sector, 1, entries_lba)
+        header = self._header_sector(my_lba=last_sector, alternate_lba=1, entries_lba=entries_lba)
+        return entries + header
 
     def _whole_sectors(self, data: bytes) -> bytes:
         return data + bytes(-len(data) % self.sector_size)
@@ -176,7 +181,8 @@ class TableCopy:
 
     def _packed_header(self) -> bytes:
         header = self.header._replace(header_crc=0, entries_crc=binascii.crc32(self.entries))
-        return _HEADER.pack(*header._replace(header_crc=binascii.crc32(_HEADER.pack(*header))))
+        header_crc = binascii.crc32(_HEADER.pack(*header))
+        return _HEADER.pack(*header._replace(header_crc=header_crc))
 
 
 def encode(table: Table) -> tuple[bytes, bytes]:
@@ -212,10 +218,13 @@ def _entry(part: Partition) -> bytes:
 
 def _protective_mbr(sectors: int) -> bytes:
     # A single partition of type 0xEE spans the disk, so that MBR-only tools leave it alone.
+    # The fields: not bootable, first CHS address, type, last CHS address, first sector, length.
     record = struct.pack(
         "<B3sB3sII", 0, b"\x00\x02\x00", 0xEE, b"\xff\xff\xff", 1, min(sectors - 1, 0xFFFFFFFF)
     )
-    return (bytes(446) + record).ljust(510, b"\0") + b"\x55\xaa"
+    boot_code = bytes(446)
+    signature = b"\x55\xaa"
+    return (boot_code + record).ljust(SECTOR - len(signature), b"\0") + signature
 
 
 def decode(start: bytes, sectors: int) -> Table:
@@ -224,6 +233,6 @@ def decode(start: bytes, sectors: int) -> Table:
     Raises:
         GptError: there is no GPT, or a checksum is wrong.
     """
-    copy = TableCopy.read(lambda size, offset: start[offset : offset + size], 1)
+    copy = TableCopy.read(lambda size, offset: start[offset : offset + size], sector=1)
     disk = UUID(bytes_le=copy.header.disk_guid)
     return Table(disk, sectors, tuple(copy.partitions.values()), copy.header.first_usable)

@@ -37,11 +37,15 @@ def policy_digest(uki: BinaryIO) -> bytes:
     for name in _MEASURED:
         if section := sections.get(name):
             events += [f"{name}\0".encode(), section.read(uki).ljust(section.size, b"\0")]
-    value = bytes(32)
+    pcr_value = bytes(32)
     for event in (*events, PHASE):
-        value = _sha256(value + _sha256(event))
-    selection = struct.pack(">IHB", 1, _ALG_SHA256, 3) + (1 << PCR).to_bytes(3, "little")
-    return _sha256(bytes(32) + struct.pack(">I", _CC_POLICY_PCR) + selection + _sha256(value))
+        pcr_value = _sha256(pcr_value + _sha256(event))
+    # A TPML_PCR_SELECTION with one bank, SHA-256, in which only the bit of `PCR` is set.
+    bitmap = (1 << PCR).to_bytes(3, "little")
+    selection = struct.pack(">IHB", 1, _ALG_SHA256, len(bitmap)) + bitmap
+    empty_policy = bytes(32)
+    command = struct.pack(">I", _CC_POLICY_PCR)
+    return _sha256(empty_policy + command + selection + _sha256(pcr_value))
 
 
 def signature_section(key: bytes, digest: bytes, signature: bytes) -> bytes:
@@ -61,7 +65,8 @@ def fingerprint(key: bytes) -> str:
     info, _ = der.split(data)
     _, after_algorithm = der.split(info)
     bits, _ = der.split(after_algorithm)
-    return _sha256(bits[1:]).hex()
+    pkcs1 = bits[1:]  # The first byte of a BIT STRING counts its unused bits.
+    return _sha256(pkcs1).hex()
 
 
 def signing_key(uki: Path) -> bytes | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import struct
 from dataclasses import dataclass
 from typing import BinaryIO
@@ -40,23 +41,24 @@ def sections(image: BinaryIO) -> dict[str, Section]:
         image.seek(_PE_AT)
         (start,) = struct.unpack("<I", image.read(4))
         image.seek(start)
-        signature, _, count, _, symbols, entries, optional, _ = _COFF.unpack(image.read(_COFF.size))
+        coff = _COFF.unpack(image.read(_COFF.size))
+        signature, _, section_count, _, symbols_at, symbol_count, optional_header_bytes, _ = coff
         if signature != b"PE\0\0":
             raise ValueError("not a PE file")
-        image.seek(optional, 1)
-        table = list(_SECTION.iter_unpack(image.read(count * _SECTION.size)))
+        image.seek(optional_header_bytes, os.SEEK_CUR)
+        table = list(_SECTION.iter_unpack(image.read(section_count * _SECTION.size)))
     except struct.error as error:
         raise ValueError("truncated") from error
-    strings = symbols + entries * _SYMBOL_BYTES
+    strings_at = symbols_at + symbol_count * _SYMBOL_BYTES
     return {
-        _name(name.rstrip(b"\0"), image, strings): Section(offset, min(size, stored), size)
+        _name(name.rstrip(b"\0"), image, strings_at): Section(offset, min(size, stored), size)
         for name, size, _, stored, offset, *_ in reversed(table)
     }
 
 
-def _name(field: bytes, image: BinaryIO, strings: int) -> str:
-    """A name of more than eight bytes, as the shim has some, is `/OFFSET` in the string table."""
+def _name(field: bytes, image: BinaryIO, strings_at: int) -> str:
+    """Decode a section's name. For a long one, `field` is `/OFFSET` into the string table."""
     if field[:1] == b"/" and field[1:].isdigit():
-        image.seek(strings + int(field[1:]))
+        image.seek(strings_at + int(field[1:]))
         field = image.read(_MAX_NAME_BYTES).partition(b"\0")[0]
     return field.decode("latin-1")

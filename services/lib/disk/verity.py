@@ -20,7 +20,7 @@ from services.lib.errors import StrakeError
 BLOCK = 4096
 DIGEST = 32
 _PER_BLOCK = BLOCK // DIGEST
-_READ = 1024
+_BLOCKS_PER_READ = 1024
 _SUPERBLOCK = struct.Struct("<8sII16s32sIIQHxxxxxx256s")
 
 
@@ -106,12 +106,12 @@ def superblock(uuid: UUID, data_blocks: int, salt: bytes) -> bytes:
     """Encode the superblock, from which veritysetup and systemd-dissect read the parameters."""
     header = _SUPERBLOCK.pack(
         b"verity\0\0",
-        1,
-        1,
+        1,  # the superblock's version
+        1,  # the hash format
         uuid.bytes,
         b"sha256",
-        BLOCK,
-        BLOCK,
+        BLOCK,  # the size of data blocks
+        BLOCK,  # the size of hash blocks
         data_blocks,
         len(salt),
         salt,
@@ -131,12 +131,19 @@ def tree(image: Path, salt: bytes, uuid: UUID) -> tuple[Verity, bytes]:
     blocks = size // BLOCK
     leaves = []
     with image.open("rb") as stream:
-        while chunk := stream.read(_READ * BLOCK):
+        while chunk := stream.read(_BLOCKS_PER_READ * BLOCK):
             leaves.append(_hashed(chunk, salt))
-    stacked = levels(b"".join(leaves), salt) if blocks > 1 else []
-    area = superblock(uuid, blocks, salt) + b"".join(reversed(stacked))
-    root = (hashlib.sha256(salt + stacked[-1]).digest() if stacked else leaves[0]).hex()
-    return Verity(root, salt.hex(), blocks, blocks + 1, blocks + len(area) // BLOCK), area
+    tree_levels = levels(b"".join(leaves), salt) if blocks > 1 else []
+    area = superblock(uuid, blocks, salt) + b"".join(reversed(tree_levels))
+    root = (hashlib.sha256(salt + tree_levels[-1]).digest() if tree_levels else leaves[0]).hex()
+    verity = Verity(
+        root_hash=root,
+        salt=salt.hex(),
+        data_blocks=blocks,
+        hash_start=blocks + 1,  # After the superblock.
+        total_blocks=blocks + len(area) // BLOCK,
+    )
+    return verity, area
 
 
 def append(image: Path, salt: bytes, uuid: UUID) -> Verity:

@@ -46,7 +46,8 @@ def span(response: http.client.HTTPResponse, asked_from: int) -> ByteRange | Non
     match = _CONTENT_RANGE.fullmatch(header.strip())
     if match is None:
         return None
-    return ByteRange(int(match[1]), int(match[2]) + 1, int(match[3]) if match[3] else None)
+    first, last, total = match.groups()
+    return ByteRange(int(first), int(last) + 1, int(total) if total else None)
 
 
 def encoding(response: http.client.HTTPResponse) -> str:
@@ -101,7 +102,9 @@ def _inflated(url: str, compressed: Iterator[bytes]) -> Iterator[bytes]:
         for data in compressed:
             while True:
                 if inflater.eof:
-                    if not (data := inflater.unused_data + data):
+                    # A gzip file may consist of several streams, one after another.
+                    data = inflater.unused_data + data
+                    if not data:
                         break
                     inflater = zlib.decompressobj(_GZIP_OR_ZLIB)
                 chunk = inflater.decompress(data, _CHUNK)
@@ -109,7 +112,7 @@ def _inflated(url: str, compressed: Iterator[bytes]) -> Iterator[bytes]:
                 if chunk:
                     yield chunk
                 elif not inflater.eof:
-                    break
+                    break  # It needs more input.
     except zlib.error as error:
         raise _compressed(url, "with a Content-Encoding that its content does not have") from error
     if not inflater.eof:

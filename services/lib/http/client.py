@@ -147,7 +147,8 @@ class Client:
             with self._exchange(method, current_url, fields, body, progress) as response:
                 location = response.getheader("Location")
                 if not (self._redirects and response.status in _REDIRECTS and location):
-                    if not (any_status or 200 <= response.status < 300):
+                    is_success = 200 <= response.status < 300
+                    if not is_success and not any_status:
                         raise refusal(
                             response,
                             has_login="Authorization" in secret,
@@ -160,8 +161,13 @@ class Client:
                 body = None
             allow_downgrade = self._allow_downgrade and body is None
             previous = current_url
-            current_url, given = _redirected(previous, location, allow_downgrade=allow_downgrade)
-            redirect_login = given or (redirect_login if _is_same(previous, current_url) else None)
+            current_url, new_login = _redirected(
+                previous, location, allow_downgrade=allow_downgrade
+            )
+            if new_login:
+                redirect_login = new_login
+            elif not _is_same(previous, current_url):
+                redirect_login = None
         raise HttpError(
             current_url.geturl(),
             f"more than {_MAX_REDIRECTS} redirects",
@@ -201,8 +207,9 @@ class Client:
         self, method: str, route: Route, given: Mapping[str, str], body: bytes | Body | None
     ) -> bytes:
         url = route.url
-        port = PORTS[route.url.scheme]
-        host = authority(url.hostname or "", url.port or port).removesuffix(f":{port}")
+        default_port = PORTS[url.scheme]
+        host = authority(url.hostname or "", url.port or default_port)
+        host = host.removesuffix(f":{default_port}")
         target = quote((url.path or "/") + (f"?{url.query}" if url.query else ""), _URL_SAFE)
         fields = {
             "Host": host,
@@ -241,15 +248,15 @@ def is_same_server(first: str, second: str) -> bool:
         return False
 
 
-def _is_same(first: SplitResult, place: SplitResult) -> bool:
-    """Return whether credentials for the URL `first` may be sent to the URL `place`.
+def _is_same(first: SplitResult, second: SplitResult) -> bool:
+    """Return whether credentials for the URL `first` may be sent to the URL `second`.
 
     The scheme, the host and the port must be equal. The one exception is a redirect from HTTP on
     port 80 to HTTPS on port 443 of the same host.
     """
-    before, after = ((url.scheme, url.port or PORTS[url.scheme]) for url in (first, place))
+    before, after = ((url.scheme, url.port or PORTS[url.scheme]) for url in (first, second))
     upgraded = (before, after) == (("http", PORTS["http"]), ("https", PORTS["https"]))
-    return first.hostname == place.hostname and (before == after or upgraded)
+    return first.hostname == second.hostname and (before == after or upgraded)
 
 
 def _send(sock: socket.socket, header: bytes, body: bytes | Body | None) -> None:

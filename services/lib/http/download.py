@@ -20,8 +20,9 @@ from services.lib.http.pacing import MinimumRate, Progress
 from services.lib.http.route import Response
 from services.lib.runtime.retry import Backoff
 
-_BACKOFF, _RETRIES = Backoff(1.0), 3
+_BACKOFF = Backoff(1.0)
 """The pauses between failed requests that have brought no new bytes."""
+_RETRIES = 3
 _MAX_RETRY_AFTER_S = 120.0
 """The longest time that one download waits for a busy server. A longer pause is the caller's."""
 _MAX_REPEATS = 5
@@ -89,7 +90,7 @@ class _Download:
         self._server = server
         self._url = url
         self._progress = progress
-        self._at = start
+        self._offset = start
         self._end = end
         self._ranges_work = True
         self._bypass_caches = bypass_caches
@@ -100,9 +101,10 @@ class _Download:
     def run(self) -> Iterator[bytes]:
         """Yield the bytes, each of them once."""
         while True:
-            before = self._at
+            before = self._offset
             try:
-                if (yield from self._request()):
+                is_complete = yield from self._request()
+                if is_complete:
                     return
             except NoRangesError:
                 if self._end is not None:
@@ -115,44 +117,47 @@ class _Download:
                     ) from None
                 self._ranges_work = False
             except HttpError as error:
-                if not self._prepare_retry(error, advanced=self._at > before):
+                if not self._prepare_retry(error, advanced=self._offset > before):
                     raise
 
     def _request(self) -> Generator[bytes, None, bool]:
         """Make one request, yield its new bytes, and return whether the download is complete."""
         url = self._progress.url
         headers = dict(_NO_CACHE if self._bypass_caches else {})
-        if self._end is not None or (self._at and self._ranges_work):
-            headers["Range"] = f"bytes={self._at}-{'' if self._end is None else self._end - 1}"
+        if self._end is not None or (self._offset and self._ranges_work):
+            last = "" if self._end is None else self._end - 1
+            headers["Range"] = f"bytes={self._offset}-{last}"
         unsupported = NoRangesError(url, "the server does not support range requests")
         try:
             with self._server.open(self._url, headers=headers, progress=self._progress) as response:
                 if response.status not in _CONTENT:
                     raise refusal(response)
-                span = body.span(response, self._at if "Range" in headers else 0)
+                span = body.span(response, self._offset if "Range" in headers else 0)
                 is_whole = response.status != HTTPStatus.PARTIAL_CONTENT
                 if span is None or not self._is_usable(span, is_whole):
                     raise unsupported
-                self._ranges_work &= not body.encoding(response)
+                if body.encoding(response):  # Its ranges would count encoded bytes.
+                    self._ranges_work = False
                 yield from self._new_bytes(span, body.chunks(url, response))
         except StatusError as error:
             if "Range" in headers and error.status in _RANGE_REFUSALS:
                 raise unsupported from error
             raise
-        ends = [end for end in (self._end, span.total) if end is not None]
-        if span.end is None or not ends or self._at >= min(ends):
+        known_ends = [end for end in (self._end, span.total) if end is not None]
+        if span.end is None or not known_ends or self._offset >= min(known_ends):
             return True
-        if self._at != span.end:
+        if self._offset != span.end:
             raise HttpError(url, "the response ended early", "try again", transient=True)
         return False
 
     def _is_usable(self, span: body.ByteRange, is_whole: bool) -> bool:
         """Return whether a response leads on from the current offset, without too much waste."""
-        lead = self._at - span.first
-        self._repeats += lead > 0
+        lead = self._offset - span.first
+        if lead > 0:
+            self._repeats += 1
         if is_whole:
             return self._end is None and self._repeats <= _MAX_REPEATS
-        has_news = span.end is None or span.end > self._at
+        has_news = span.end is None or span.end > self._offset
         return has_news and 0 <= lead <= _MAX_RANGE_LEAD and self._repeats <= _MAX_REPEATS
 
     def _new_bytes(self, span: body.ByteRange, chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -163,10 +168,12 @@ class _Download:
             if position == 0:
                 body.check_start(self._progress.url, chunk)
             self._progress.received += len(chunk)
-            new = chunk[max(self._at - position, 0) : None if stop is None else stop - position]
+            repeated_bytes = max(self._offset - position, 0)
+            wanted_bytes = None if stop is None else stop - position
+            new = chunk[repeated_bytes:wanted_bytes]
             position += len(chunk)
             if new:
-                self._at += len(new)
+                self._offset += len(new)
                 yield new
             if stop is not None and position >= stop:
                 return

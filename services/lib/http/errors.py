@@ -180,9 +180,10 @@ def _retry_after(headers: http.client.HTTPMessage) -> float:
     text = headers.get("Retry-After", "").strip()
     if text.isascii() and text.isdecimal():
         return float(text[:12])
-    then, now = (email.utils.parsedate_tz(each) for each in (text, headers.get("Date", "")))
+    retry_at = email.utils.parsedate_tz(text)
+    server_now = email.utils.parsedate_tz(headers.get("Date", ""))
     try:
-        start = email.utils.mktime_tz(now) if now else time.time()
-        return max(email.utils.mktime_tz(then) - start, 0.0) if then else 0.0
+        start = email.utils.mktime_tz(server_now) if server_now else time.time()
+        return max(email.utils.mktime_tz(retry_at) - start, 0.0) if retry_at else 0.0
     except (ValueError, OverflowError):
         return 0.0

@@ -100,7 +100,8 @@ class ResponseParser:
         self._body_bytes = 0
         self._body: list[bytes] = []
         self._buffer = bytearray()
-        self._started = self._closed = False
+        self._started = False
+        self._closed = False
         self._steps = self._parse()
 
     def feed(self, data: bytes) -> bytes:
@@ -184,8 +185,10 @@ class ResponseParser:
 
     def _exactly(self, size: int) -> Generator[None]:
         self._count(size)
-        while size := size - self._take(size):
+        remaining = size - self._take(size)
+        while remaining:
             yield from self._more()
+            remaining -= self._take(remaining)
 
     def _line(self) -> Generator[None, None, bytes]:
         while (end := self._buffer.find(b"\n", 0, _MAX_LINE_BYTES)) < 0:

@@ -75,8 +75,10 @@ class PacedReader(io.RawIOBase):
             return self._raw.readinto(buffer)
         before = progress.clock()
         count = self._raw.readinto(buffer[: max(progress.limit // _READS_PER_SECOND, 1)]) or 0
-        if (early := count / progress.limit - (progress.clock() - before)) > 0:
-            progress.wait(early)
+        allotted_s = count / progress.limit
+        pause_s = allotted_s - (progress.clock() - before)
+        if pause_s > 0:
+            progress.wait(pause_s)
         return count
 
     def close(self) -> None:
