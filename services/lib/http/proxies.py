@@ -45,11 +45,12 @@ def environment() -> dict[str, str]:
 
     A lowercase variable takes precedence over an uppercase one, even if it is empty.
     """
-    found = {}
-    for name in sorted(os.environ, key=lambda name: name.endswith("_proxy")):
+    variables = {}
+    lowercase_last = sorted(os.environ, key=lambda name: name.endswith("_proxy"))
+    for name in lowercase_last:
         if name.lower().endswith("_proxy"):
-            found[name.lower().removesuffix("_proxy")] = os.environ[name]
-    return {scheme: value for scheme, value in found.items() if value}
+            variables[name.lower().removesuffix("_proxy")] = os.environ[name]
+    return {scheme: value for scheme, value in variables.items() if value}
 
 
 def select(url: SplitResult, variables: Mapping[str, str]) -> Proxy | None:
@@ -58,15 +59,15 @@ def select(url: SplitResult, variables: Mapping[str, str]) -> Proxy | None:
     text = variables.get(name, "").strip()
     if not text or is_direct(url.geturl(), variables.get("no", "")):
         return None
-    if "://" not in text and re.match(
-        r"(?i)(https?|socks\w*):/", text
-    ):  # It is not quoted, because it may hold a password.
+    lacks_a_slash = "://" not in text and re.match(r"(?i)(https?|socks\w*):/", text)
+    if lacks_a_slash:
+        # The message does not quote the value, because it may hold a password.
         raise HttpError(url.geturl(), f"the proxy in {name}_proxy cannot be used", _SYNTAX)
     scheme, _, rest = (text if "://" in text else f"http://{text}").partition("://")
-    login, at, place = rest.rpartition("@")
+    login, has_login, address = rest.rpartition("@")
     scheme = scheme.lower()
     try:
-        parts = urlsplit(f"//{place}")
+        parts = urlsplit(f"//{address}")
         host = parts.hostname
         port = parts.port or PORTS.get(scheme, _SOCKS_PORT)
     except ValueError:
@@ -75,11 +76,11 @@ def select(url: SplitResult, variables: Mapping[str, str]) -> Proxy | None:
     if not host or scheme not in (*PORTS, *socks.SCHEMES):
         raise HttpError(
             url.geturl(),
-            f"the proxy in {name}_proxy cannot be used: {scheme}://{place}",
+            f"the proxy in {name}_proxy cannot be used: {scheme}://{address}",
             _SYNTAX,
         )
     user, _, password = login.partition(":")
-    return Proxy(scheme, host, port, (unquote(user), unquote(password)) if at else None)
+    return Proxy(scheme, host, port, (unquote(user), unquote(password)) if has_login else None)
 
 
 def authority(host: str, port: int) -> str:
@@ -126,6 +127,8 @@ def _entry_matches(entry: str, host: str, port: int | None) -> bool:
 
 def _split_port(entry: str) -> tuple[str, str]:
     """Split `host:1` or `[::1]:1` into host and port. The port of a bare `::1` is empty."""
-    if match := re.fullmatch(r"\[(.*)\](?::(\d+))?|([^:]*):(\d+)", entry):
-        return match[1] or match[3] or "", match[2] or match[4] or ""
+    if bracketed := re.fullmatch(r"\[(.*)\](?::(\d+))?", entry):
+        return bracketed[1], bracketed[2] or ""
+    if plain := re.fullmatch(r"([^:]*):(\d+)", entry):
+        return plain[1], plain[2]
     return entry, ""

@@ -18,6 +18,7 @@ _IPV4 = 1
 _NAME = 3
 _IPV6 = 4
 _GRANTED_4 = 90
+_LOGIN_VERSION = b"\1"
 _FAILURES_5 = {
     2: "its rules forbid the connection",
     3: "the network is unreachable",
@@ -43,11 +44,12 @@ def connect(
     if scheme in ("socks", "socks4", "socks5"):
         family = socket.AF_UNSPEC if scheme == "socks5" else socket.AF_INET
         try:
-            found = socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
+            candidates = socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
         except socket.gaierror as error:
             raise SocksError(f"{host} does not resolve here; socks5h resolves it there") from error
         # Which addresses the proxy can reach is unknown, and IPv4 is the safer guess.
-        host = str(min(found, key=lambda entry: entry[0] != socket.AF_INET)[4][0])
+        _, _, _, _, address = min(candidates, key=lambda entry: entry[0] != socket.AF_INET)
+        host = str(address[0])
     if scheme.startswith("socks5"):
         _log_in(proxy, login)
         _connect_5(proxy, host, port)
@@ -60,7 +62,7 @@ def _connect_4(proxy: socket.socket, host: str, port: int, user: str) -> None:
         address = ipaddress.IPv4Address(host).packed
         name = b""
     except ValueError:
-        address = b"\0\0\0\1"
+        address = b"\0\0\0\1"  # In SOCKS 4a, this address says that a host name follows.
         name = host.encode("idna") + b"\0"
     proxy.sendall(struct.pack(">BBH", 4, _CONNECT, port) + address + user.encode() + b"\0" + name)
     version, result = _receive(proxy, 8)[:2]
@@ -77,8 +79,9 @@ def _log_in(proxy: socket.socket, login: tuple[str, str] | None) -> None:
     if version != 5:
         raise SocksError("it is not a SOCKS 5 proxy")
     if method == _PASSWORD and login:
-        proxy.sendall(b"\1" + b"".join(_counted(part.encode()) for part in login))
-        if _receive(proxy, 2)[1] != 0:
+        proxy.sendall(_LOGIN_VERSION + b"".join(_counted(part.encode()) for part in login))
+        _, result = _receive(proxy, 2)
+        if result != 0:
             raise SocksError("it rejected the user name or the password")
     elif method != _NO_LOGIN:
         raise SocksError(f"it requires {'another kind of' if login else 'a'} login")
@@ -94,11 +97,13 @@ def _connect_5(proxy: socket.socket, host: str, port: int) -> None:
     _, result, _, kind = _receive(proxy, 4)
     if result != 0:
         raise SocksError(_FAILURES_5.get(result, f"it refused the connection with code {result}"))
-    length = {_IPV4: 4, _IPV6: 16}.get(kind) or _receive(proxy, 1)[0]
-    _receive(proxy, length + 2)
+    # Skip the address and the port that end the reply. A name comes after its length.
+    address_bytes = {_IPV4: 4, _IPV6: 16}.get(kind) or _receive(proxy, 1)[0]
+    _receive(proxy, address_bytes + 2)
 
 
 def _counted(data: bytes) -> bytes:
+    """Put a length byte before the data."""
     if len(data) > 255:
         raise SocksError("a name or a password is longer than 255 bytes")
     return bytes([len(data)]) + data

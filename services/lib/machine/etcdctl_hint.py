@@ -39,6 +39,7 @@ _V3_FLAGS = frozenset(
 
 _V2_SIGNS = re.compile(r":4001\b|/v2/keys\b|\betcd2\.service\b|\bETCDCTL_(?:PEERS|CA_FILE)=")
 _CALL = re.compile(r"(?<![\w./-])(?:/usr/bin/|/bin/)?etcdctl[ \t]+(?=([^;&|`)\n]{0,500})(.?))")
+"""A call of etcdctl. The groups are its arguments, and the character that ends them."""
 _COMMAND_START = re.compile(r"[;&|`\n]|\$\(")
 _ELSEWHERE = re.compile(r"\b(?:docker|podman|rkt|kubectl|ssh|echo)\s")
 """Commands after which `etcdctl` is another machine's or container's program, or mere text."""
@@ -68,17 +69,18 @@ def hint(unit: str, read: Callable[[str], str | None]) -> str:
     scripts = (read(path) or "" for path in dict.fromkeys(_SCRIPT.findall(code)))
     code = "\n".join((code, *(_uncommented(text) for text in scripts if text.startswith("#!"))))
     calls = list(_calls(code))
-    verbs = {call.verb for call in calls if not call.selects_v2}
-    if not verbs or any(call.verb in _V3_VERBS or call.flags & _V3_FLAGS for call in calls):
+    affected_verbs = {call.verb for call in calls if not call.selects_v2}
+    uses_v3 = any(call.verb in _V3_VERBS or call.flags & _V3_FLAGS for call in calls)
+    if uses_v3 or not affected_verbs:
         return ""
     text = "\n".join((*(entry.line for entry in entries), code))
     files = [entry.value.removeprefix("-") for entry in entries if entry.key == "EnvironmentFile"]
     if VARIABLE in text or any(_may_set(path, read) for path in (*files, *_SOURCED.findall(code))):
         return ""
-    is_evident = any(call.selects_v2 or call.uses_value or call.flags & _V2_FLAGS for call in calls)
-    if not (is_evident or _V2_SIGNS.search(text)):
+    uses_v2 = any(call.selects_v2 or call.uses_value or call.flags & _V2_FLAGS for call in calls)
+    if not (uses_v2 or _V2_SIGNS.search(text)):
         return ""
-    commands = " and ".join(f"`etcdctl {verb}`" for verb in sorted(verbs))
+    commands = " and ".join(f"`etcdctl {verb}`" for verb in sorted(affected_verbs))
     return (
         f"it was written for etcd's v2 API, but the default for {commands} is v3: "
         f"add Environment={VARIABLE}=2 to [Service]"
@@ -90,8 +92,11 @@ def _uncommented(text: str) -> str:
 
 
 def _may_set(path: str, read: Callable[[str], str | None]) -> bool:
+    """Return whether a file may set the variable. An unknown file may, unless it has addresses."""
     text = read(path) if path else ""
-    return path not in ADDRESS_FILES if text is None else VARIABLE in _uncommented(text)
+    if text is None:
+        return path not in ADDRESS_FILES
+    return VARIABLE in _uncommented(text)
 
 
 def _calls(code: str) -> Iterator[_Call]:
@@ -99,17 +104,18 @@ def _calls(code: str) -> Iterator[_Call]:
         before = code[max(match.start() - _CONTEXT, 0) : match.start()]
         if _ELSEWHERE.search(_COMMAND_START.split(before)[-1]):
             continue
-        words = [word.strip("\"'") for word in match[1].split()]
+        arguments, terminator = match.groups()
+        words = [word.strip("\"'") for word in arguments.split()]
         verbs = (w for w in words if w in _V2_VERBS or w in _SHARED_VERBS or w in _V3_VERBS)
         if verb := next(verbs, ""):
-            at = words.index(verb)
-            is_path = any(word.startswith("/") for word in words[at + 1 : at + 2])
-            is_captured = _CAPTURE.search(before) is not None and match[2] in ("`", ")")
-            uses_value = verb == "get" and is_path and is_captured
+            verb_at = words.index(verb)
+            operand = words[verb_at + 1] if verb_at + 1 < len(words) else ""
+            is_captured = _CAPTURE.search(before) is not None and terminator in ("`", ")")
+            uses_value = verb == "get" and operand.startswith("/") and is_captured
             selects_v2 = (
                 verb in _V2_VERBS
-                or bool(_flags(words[:at]) & _V2_GLOBAL_FLAGS)
-                or words[at : at + 2] in (["user", "remove"], ["role", "remove"])
+                or bool(_flags(words[:verb_at]) & _V2_GLOBAL_FLAGS)
+                or (verb in ("user", "role") and operand == "remove")
             )
             yield _Call(verb, selects_v2, _flags(words), uses_value)
 

@@ -36,8 +36,11 @@ def read(root: Path = Path("/")) -> Policy:
 def _parse(text: str, path: Path) -> Policy:
     try:
         policy: Policy = json.loads(text, object_pairs_hook=_without_duplicates)
-        lists = [found for _, _, found in scopes(policy)]
-        if all(isinstance(found, list) and all(item["type"] for item in found) for found in lists):
+        lists = [requirements for _, _, requirements in scopes(policy)]
+        if all(
+            isinstance(requirements, list) and all(item["type"] for item in requirements)
+            for requirements in lists
+        ):
             return policy
     except ValueError as error:
         raise StrakeError(f"{path} is not valid JSON: {error}", "correct the file") from None

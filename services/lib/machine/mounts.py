@@ -28,6 +28,7 @@ class Mounted:
     __slots__ = ("device", "is_read_only", "path", "source", "top", "type")
 
     def __init__(self, line: str) -> None:
+        # Such as: 36 25 8:1 / /boot rw,relatime shared:1 - vfat /dev/sda1 rw
         fields, _, rest = line.partition(" - ")
         _, _, self.device, self.top, self.path, options, *_ = map(_decoded, fields.split(" "))
         self.type, self.source, *_ = map(_decoded, rest.split(" "))
@@ -53,31 +54,32 @@ def mounted(root: Path) -> list[Mounted]:
 
 def configured(root: Path) -> list[Configured]:
     """Return the mounts of fstab and of the owner's enabled mount units."""
-    found = [
-        Configured(words[1], device_path(words[0]), FSTAB)
-        for words in table(_text(root, FSTAB))
-        if words[1].startswith("/") and _ON_DEMAND.isdisjoint("".join(words[3:4]).split(","))
-    ]
+    entries = []
+    for words in table(_text(root, FSTAB)):  # SOURCE TARGET [TYPE [OPTIONS ...]]
+        source, target = words[:2]
+        options = words[3].split(",") if len(words) > 3 else []
+        if target.startswith("/") and _ON_DEMAND.isdisjoint(options):
+            entries.append(Configured(target, device_path(source), FSTAB))
     for name in _enabled(root, _UNITS, ".mount"):
         values = {e.key: e.value for e in unit_file.entries(_text(root, f"{_UNITS}/{name}"))}
         if "Where" in values and not any(key.startswith("Condition") for key in values):
-            found.append(Configured(values["Where"], device_path(values.get("What", "")), name))
-    paths = {each.path for each in mounted(root)} if found else set()
-    return [each._replace(target=_canonical(root, each.target, paths)) for each in found]
+            entries.append(Configured(values["Where"], device_path(values.get("What", "")), name))
+    paths = {mount.path for mount in mounted(root)} if entries else set()
+    return [entry._replace(target=_canonical(root, entry.target, paths)) for entry in entries]
 
 
 def absent(root: Path) -> list[Configured]:
     """Return the configured mounts that are not mounted."""
     wanted = configured(root)
-    paths = {each.path for each in mounted(root)} if wanted else set()
-    return [each for each in wanted if each.target not in paths]
+    paths = {mount.path for mount in mounted(root)} if wanted else set()
+    return [entry for entry in wanted if entry.target not in paths]
 
 
 def volumes(root: Path) -> list[Configured]:
     """Return the volumes that systemd unlocks at boot. Only root can read crypttab itself."""
     units = (_text(root, f"{_GENERATED}/{name}") for name in _enabled(root, _GENERATED, ".service"))
-    found = (re.search(r"cryptsetup attach '(.*?)' '(.*?)'", text) for text in units if text)
-    return [Configured(match[1], match[2], CRYPTTAB) for match in found if match]
+    matches = (re.search(r"cryptsetup attach '(.*?)' '(.*?)'", text) for text in units if text)
+    return [Configured(match[1], match[2], CRYPTTAB) for match in matches if match]
 
 
 def table(text: str) -> Iterator[list[str]]:

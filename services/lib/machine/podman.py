@@ -10,6 +10,7 @@ from services.lib import proc
 TIMEOUT_S = 300
 """Enough for any command that neither pulls nor copies an image."""
 _WITH_SOCKETS = ("sh", "-c", 'LISTEN_PID=$$ exec "$@"', "sh")
+"""Runs a program with LISTEN_PID set to its own process ID, as socket activation requires."""
 
 
 def system_environment() -> dict[str, str]:
@@ -58,7 +59,7 @@ def run(
 def reason(done: proc.Completed) -> str:
     """Return the error of a failed command as one line, without podman's progress and warnings."""
     output = "\n" + done.stderr.decode(errors="replace").strip()
-    _, found, error = output.rpartition("\nError: ")
-    return " ".join((error if found else output.rpartition("\n")[2]).split()) or (
-        "podman gave no reason"
-    )
+    _, marker, error = output.rpartition("\nError: ")
+    last_line = output.rpartition("\n")[2]
+    text = error if marker else last_line
+    return " ".join(text.split()) or "podman gave no reason"

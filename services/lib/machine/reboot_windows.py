@@ -79,7 +79,8 @@ class Windows:
 
     def period(self, now: datetime.datetime) -> Period:
         """Return the period that contains `now`, or else the next one."""
-        return _period((each for window in self.windows for each in window.occurrences(now)), now)
+        occurrences = (period for window in self.windows for period in window.occurrences(now))
+        return _period(occurrences, now)
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.windows))
@@ -117,15 +118,16 @@ def parse_window(start: str, length: str, zone: datetime.tzinfo) -> Window:
 def _start(text: str) -> tuple[int | None, datetime.time]:
     *days, clock = text.split() or [""]
     match = _TIME.fullmatch(clock)
-    named = [
+    weekdays = [
         number
         for number, name in enumerate(_DAYS)
         if len(days) == 1 and len(days[0]) >= 3 and name.startswith(days[0].lower())
     ]
-    if match and bool(days) == bool(named):
+    has_unknown_day = days and not weekdays
+    if match and not has_unknown_day:
         hour, minute = map(int, match.groups())
         if hour < 24 and minute < 60:
-            return named[0] if named else None, datetime.time(hour, minute)
+            return (weekdays[0] if weekdays else None), datetime.time(hour, minute)
     raise WindowError(
         f"start {text!r} is not a valid time", 'use a time such as "14:00" or "Thu 23:00"'
     )

@@ -49,25 +49,26 @@ def unused(listed: Iterable[Mapping[str, Any]], references: Collection[str]) -> 
 
     A reference is an image's name, ID or digest. One that ends in a colon means any tag.
     """
-    names = {_short_name(reference) for reference in references}
-    digests = {reference.rpartition(":")[2][:12] for reference in references}
-    found: dict[str, Image] = {}
+    used_names = {_short_name(reference) for reference in references}
+    used_ids = {_short_id(reference) for reference in references}
+    by_id: dict[str, Image] = {}
     for image in listed:
-        own = image.get("Names") or []
+        image_names = image.get("Names") or []
         identifier = image["Id"]
         is_held = image.get("Containers") or image.get("ReadOnly")
-        is_pinned = any(name.startswith(_PINNED) for name in own)
+        is_pinned = any(name.startswith(_PINNED) for name in image_names)
         is_named = any(
-            {name, name.rpartition(":")[0] + ":"} & names for name in map(_short_name, own)
+            name in used_names or name.rpartition(":")[0] + ":" in used_names
+            for name in map(_short_name, image_names)
         )
         ids = (identifier, image.get("Digest") or identifier, *(image.get("RepoDigests") or ()))
-        is_identified = any(text.rpartition(":")[2][:12] in digests for text in ids)
+        is_identified = any(_short_id(text) in used_ids for text in ids)
         if not (is_held or is_pinned or is_named or is_identified):
-            is_local = any(name.startswith("localhost/") for name in own)
-            found[identifier] = Image(
-                id=identifier, names=own, bytes=image["Size"], is_local=is_local
+            is_local = any(name.startswith("localhost/") for name in image_names)
+            by_id[identifier] = Image(
+                id=identifier, names=image_names, bytes=image["Size"], is_local=is_local
             )
-    return sorted(found.values(), key=lambda image: -image["bytes"])
+    return sorted(by_id.values(), key=lambda image: -image["bytes"])
 
 
 def recently_started(events: Iterable[Mapping[str, Any]]) -> set[str]:
@@ -78,14 +79,16 @@ def recently_started(events: Iterable[Mapping[str, Any]]) -> set[str]:
         image = str(event.get("PODMAN_IMAGE"))
         is_gears = re.search('"PODMAN_SYSTEMD_UNIT":"ctr-', str(event.get("PODMAN_LABELS")))
         if not (is_gears or name.startswith(("gear-run-", "gear-release-"))):
-            by_name[name] = [*(old for old in by_name.get(name, ()) if old != image), image][-2:]
+            others = [old for old in by_name.get(name, ()) if old != image]
+            by_name[name] = [*others[-1:], image]
     return {image for images in by_name.values() for image in images}
 
 
 def references_in(text: str) -> set[str]:
     """Return the words of a unit that may name an image. `app:${TAG}` gives `app:`."""
     settings = re.sub(r"(?m)^\s*(#|;|Description=|Documentation=).*", "", text)
-    return set(re.findall(r"[\w./:@-]+", re.sub(r":[\w.-]*[$%]", ": ", settings)))
+    without_variable_tags = re.sub(r":[\w.-]*[$%]", ": ", settings)
+    return set(re.findall(r"[\w./:@-]+", without_variable_tags))
 
 
 def find() -> list[Image]:
@@ -124,9 +127,15 @@ def _short_name(reference: str) -> str:
     return name if ":" in name else f"{name}:latest"
 
 
+def _short_id(reference: str) -> str:
+    """Return the first 12 digits of an ID or a digest, which is how podman abbreviates them."""
+    return reference.rpartition(":")[2][:12]
+
+
 def _unit_texts() -> Iterator[str]:
     for path in (path for top in UNIT_DIRECTORIES for path in Path(top).rglob("*")):
-        yield (text := _read(path))
+        text = _read(path)
+        yield text
         for name in re.findall(r"(?m)^(?:EnvironmentFile|Yaml)=-?(.+)", text):
             yield _read(path.parent / name.strip())
 

@@ -122,11 +122,11 @@ class WorkloadFiles:
         try:
             document = json.loads((self.directory / _FINDINGS).read_bytes())
             counts = {_workload(entry): int(entry["count"]) for entry in document["false_alarms"]}
-            if not (found := document["failure"]):
+            if not (failure := document["failure"]):
                 return Findings(None, counts)
-            causes = {_workload(entry): entry["cause"] for entry in found["causes"]}
-            blame = Blame(found["blame"])
-            return Findings(Failure(found["version"], causes, found["boots"], blame), counts)
+            causes = {_workload(entry): entry["cause"] for entry in failure["causes"]}
+            blame = Blame(failure["blame"])
+            return Findings(Failure(failure["version"], causes, failure["boots"], blame), counts)
         except _DAMAGED:
             return Findings()
 

@@ -123,7 +123,7 @@ class Catalog:
         """Return the config blob."""
         document: dict[str, object] = {"files": self.files, "filters": self.filters}
         if self.omitted is not None:
-            document["omitted"] = {name: asdict(each) for name, each in self.omitted.items()}
+            document["omitted"] = {name: asdict(entry) for name, entry in self.omitted.items()}
         return encode(document)
 
 
@@ -139,7 +139,8 @@ def filler() -> bytes:
 
 def manifests(head: Head, catalog: File, files: Sequence[File]) -> list[bytes]:
     """Return the manifests that list the files in order. A full one changes only with its files."""
-    *full, last = (files[at : at + MAX_REFERENCES] for at in range(0, len(files), MAX_REFERENCES))
+    starts = range(0, len(files), MAX_REFERENCES)
+    *full, last = (files[start : start + MAX_REFERENCES] for start in starts)
     if not full:
         return [_manifest(catalog, last, head.annotations())]
     parts = [*((File.of("", filler()), group) for group in full), (catalog, last)]
@@ -182,15 +183,17 @@ def listed(data: bytes) -> list[str]:
 def parse_head(data: bytes, where: str) -> Head:
     """Parse the annotations of an index or a manifest. Raises OciError."""
     try:
-        found = json.loads(data)["annotations"]
-        if _PART in found:
+        annotations = json.loads(data)["annotations"]
+        if _PART in annotations:
             raise PartError(
                 f"{where} is only one part of an export",
                 "use the export's main tag; to copy an export with skopeo, pass --all",
             )
-        channels = tuple(name for name in found["tuf.channels"].split(",") if name)
-        catalog = checked_sha256(found["tuf.catalog"])
-        return Head(found["tuf.timestamp"].encode(), int(found["tuf.root"]), catalog, channels)
+        channels = tuple(name for name in annotations["tuf.channels"].split(",") if name)
+        catalog = checked_sha256(annotations["tuf.catalog"])
+        return Head(
+            annotations["tuf.timestamp"].encode(), int(annotations["tuf.root"]), catalog, channels
+        )
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise OciError(
             f"{where} is not an export of releases, or its manifest is damaged",
@@ -201,15 +204,15 @@ def parse_head(data: bytes, where: str) -> Head:
 def parse_catalog(data: bytes, where: str) -> Catalog:
     """Parse the config blob. Raises OciError."""
     try:
-        found = json.loads(data)
-        files = {path: checked_sha256(digest) for path, digest in found["files"].items()}
+        document = json.loads(data)
+        files = {path: checked_sha256(digest) for path, digest in document["files"].items()}
         omitted = {
             name: Omitted(
-                str(each["since"]), tuple(map(str, each["kinds"])), bool(each["even_current"])
+                str(entry["since"]), tuple(map(str, entry["kinds"])), bool(entry["even_current"])
             )
-            for name, each in found.get("omitted", {}).items()
+            for name, entry in document.get("omitted", {}).items()
         }
-        return Catalog(files, str(found.get("filters", "")), omitted or None)
+        return Catalog(files, str(document.get("filters", "")), omitted or None)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise OciError(f"the catalog of {where} is damaged", "export or copy it again") from error
 
@@ -228,13 +231,14 @@ def tagged(layout_index: bytes, tag: str, where: str) -> str:
         wanted = {digest for name, digest in entries if name.rpartition(":")[2] == tag}
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         raise OciError(f"{where}/{LAYOUT_INDEX} is damaged", "export or copy it again") from error
-    found = wanted or {digest for name, digest in entries if name} or {d for _, d in entries}
-    if len(found) != 1:
+    named = {digest for name, digest in entries if name}
+    candidates = wanted or named or {digest for _, digest in entries}
+    if len(candidates) != 1:
         raise OciError(
-            f"{where} holds {len(found)} images, and not exactly one with the tag {tag}",
+            f"{where} holds {len(candidates)} images, and not exactly one with the tag {tag}",
             f"export the releases again, or copy them with the tag {tag}",
         )
-    return found.pop()
+    return candidates.pop()
 
 
 def digest_of(descriptor: Mapping[str, str]) -> str:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 
 _PART = re.compile(r'([\w.-]+)(?:\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,]*)))?')
+"""A scheme or a parameter, as in `Bearer realm="https://auth.example.com/token",service=hub`."""
 
 
 def parse(headers: Iterable[str]) -> dict[str, dict[str, str]]:

@@ -53,10 +53,11 @@ def _translate(token: str) -> str:
         return "[^/]*" if token == "*" else "[^/]"
     if token[0] == "[" and len(token) > 1:
         negated = token[1] == "^"
-        members = re.findall(r"\\.|.", token[1 + negated : -1], re.DOTALL)
-        body = "".join(each if each == "-" else re.escape(each[-1]) for each in members)
+        inside = token[1:-1].removeprefix("^")
+        members = re.findall(r"\\.|.", inside, re.DOTALL)
+        body = "".join(member if member == "-" else re.escape(member[-1]) for member in members)
         return f"[{'^' if negated else ''}{body}]"
-    return re.escape(token[-1])
+    return re.escape(token[-1])  # A single character, perhaps after a backslash.
 
 
 class Matcher:
@@ -67,7 +68,7 @@ class Matcher:
 
     def __init__(self, patterns: Iterable[str]) -> None:
         self._rules: list[tuple[int, bool, re.Pattern[str]]] = []
-        self._prefixes: dict[bool, list[str]] = {False: [], True: []}
+        self._by_negation: dict[bool, list[str]] = {False: [], True: []}
         for text in filter(None, map(str.strip, patterns)):
             cleaned = posixpath.normpath(text)
             negated = cleaned[0] == "!"
@@ -75,7 +76,7 @@ class Matcher:
             if not pattern:
                 raise PatternError("the pattern ! is not valid", "name a path after it")
             self._rules.append((1 << len(self._rules), negated, compile_pattern(pattern)))
-            self._prefixes[negated].append(pattern)
+            self._by_negation[negated].append(pattern)
 
     @classmethod
     def from_file(cls, text: str) -> Matcher:
@@ -85,7 +86,9 @@ class Matcher:
             if line.strip() and not line.startswith("#"):
                 sign = "!" if line.strip().startswith("!") else ""
                 path = line.strip().removeprefix(sign).strip()
-                patterns.append(sign + (path and (posixpath.normpath(path).lstrip("/") or "/")))
+                if path:
+                    path = posixpath.normpath(path).lstrip("/") or "/"
+                patterns.append(sign + path)
         return cls(patterns)
 
     def __bool__(self) -> bool:
@@ -96,7 +99,8 @@ class Matcher:
         selected = False
         state = parent
         for bit, negated, regex in self._rules:
-            if parent & bit or (negated == selected and regex.fullmatch(path)):
+            would_change = negated == selected
+            if parent & bit or (would_change and regex.fullmatch(path)):
                 selected = not negated
                 state |= bit
         return selected, state
@@ -112,9 +116,11 @@ class Matcher:
 
     def may_change_below(self, directory: str, selected: bool) -> bool:
         """Return whether the answer may be another one for a path below a directory."""
-        below = f"{directory}/"
-        for pattern in self._prefixes[selected]:
+        prefix = f"{directory}/"
+        # Only a negated pattern can take back a selection, and only a plain one can make one.
+        for pattern in self._by_negation[selected]:
             literal = _WILDCARD.split(pattern, 1)[0]
-            if literal.startswith(below) or (literal != pattern and below.startswith(literal)):
+            wildcard_reaches_below = literal != pattern and prefix.startswith(literal)
+            if literal.startswith(prefix) or wildcard_reaches_below:
                 return True
         return False

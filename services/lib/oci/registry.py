@@ -69,6 +69,7 @@ class Registry:
         self._authorization = ""
         self._login_withheld = False
         self._stores: dict[str, str] = {}
+        """The URL on another server to which each blob's path was last redirected."""
 
     @contextmanager
     def open(
@@ -107,18 +108,24 @@ class Registry:
         with ExitStack() as stack:
             while True:
                 url = path if "://" in path else f"{self._base}/v2/{self.reference.name}/{path}"
-                own = _header(self._authorization if self._is_own(url) else "")
+                authorization = _header(self._authorization if self._is_own(url) else "")
                 try:
                     response = stack.enter_context(
                         self._client.open(
-                            url, method=method, headers=fields | own, body=body, progress=progress
+                            url,
+                            method=method,
+                            headers=fields | authorization,
+                            body=body,
+                            progress=progress,
                         )
                     )
                     break
                 except StatusError as error:
                     self._scheme_is_known = True
-                    asked = error.status == HTTPStatus.UNAUTHORIZED and self._is_own(error.url)
-                    if logged_in or not asked or not self._log_in(error.headers, progress):
+                    is_challenge = error.status == HTTPStatus.UNAUTHORIZED and self._is_own(
+                        error.url
+                    )
+                    if logged_in or not is_challenge or not self._log_in(error.headers, progress):
                         raise self._described(error) from None
                     logged_in = True
                 except HttpError as error:
@@ -138,12 +145,12 @@ class Registry:
         """
         try:
             with self.send("HEAD", f"manifests/{tag}", None) as response:
-                found = response.getheader("Docker-Content-Digest") or ""
+                digest = response.getheader("Docker-Content-Digest") or ""
         except StatusError as error:
             if error.status == HTTPStatus.NOT_FOUND:
                 return None
             raise
-        return found.removeprefix("sha256:") if found.startswith("sha256:") else ""
+        return digest.removeprefix("sha256:") if digest.startswith("sha256:") else ""
 
     @property
     def _base(self) -> str:
@@ -166,9 +173,9 @@ class Registry:
         return self._given_login or logins.find(self.reference, self._places)
 
     def _login_for(self, url: str) -> logins.Login | None:
-        """Return the login, unless it would travel unencrypted, or to where such a reply says."""
-        allowed = self.reference.plain or self._endpoint.insecure
-        safe = allowed or all(map(_is_private, (url, self._base)))
+        """Return the login, unless `url` or the registry that named it is reached unencrypted."""
+        has_consent = self.reference.plain or self._endpoint.insecure
+        safe = has_consent or all(map(_is_private, (url, self._base)))
         self._login_withheld = self._login is not None and not safe
         return self._login if safe else None
 
@@ -183,11 +190,11 @@ class Registry:
             self._authorization = basic((login.user, login.password))
         return login is not None
 
-    def _token(self, asked: Mapping[str, str], progress: Progress | None) -> str:
-        realm = asked["realm"]
-        login = self._login_for(asked["realm"])
-        fields = [("service", asked["service"])] if asked.get("service") else []
-        scopes = dict.fromkeys((self._scope, *asked.get("scope", "").split()))
+    def _token(self, parameters: Mapping[str, str], progress: Progress | None) -> str:
+        realm = parameters["realm"]
+        login = self._login_for(realm)
+        fields = [("service", parameters["service"])] if parameters.get("service") else []
+        scopes = dict.fromkeys((self._scope, *parameters.get("scope", "").split()))
         fields += [("scope", scope) for scope in scopes]
         if login and login.user == logins.TOKEN_USER:
             fields += [("grant_type", "refresh_token"), ("refresh_token", login.password)]

@@ -119,6 +119,7 @@ _PAIRS = {
     EventKind.ROLLED_BACK: (3, 0),
     EventKind.OTHER: (0, 1),
 }
+"""The `eventtype` and the `eventresult` that are sent for each kind."""
 _KINDS = {pair: kind for kind, pair in _PAIRS.items()} | {
     (5, 1): EventKind.DOWNLOADING,
     (1, 1): EventKind.DOWNLOADED,

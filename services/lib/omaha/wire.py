@@ -270,7 +270,7 @@ def _document(body: bytes, name: str) -> ElementTree.Element:
     parser.EndElementHandler = builder.end
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
-        parser.Parse(body.lstrip(), True)  # - expat takes no keywords
+        parser.Parse(body.lstrip(), True)  # True marks the end of the document.
     except (expat.ExpatError, ValueError, LookupError) as error:  # the last two: its encoding
         raise ProtocolError(f"the {name} is not well-formed XML: {error}") from error
     root = builder.close()

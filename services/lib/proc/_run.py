@@ -178,7 +178,8 @@ def _spawn(
     pass_fds: Sequence[int],
 ) -> subprocess.Popen[bytes]:
     pipe = None if output is Output.TERMINAL else subprocess.PIPE
-    stdin = None if output.uses_terminal else subprocess.PIPE if has_input else subprocess.DEVNULL
+    own_stdin = subprocess.PIPE if has_input else subprocess.DEVNULL
+    stdin = None if output.uses_terminal else own_stdin
     try:
         return subprocess.Popen(
             argv,
@@ -241,9 +242,9 @@ class _Pump:
             process.wait(remaining)
         except subprocess.TimeoutExpired:
             return None
-        return bytes(self._buffers[process.stdout] or b""), bytes(
-            self._buffers[process.stderr] or b""
-        )
+        stdout = self._buffers[process.stdout] or b""
+        stderr = self._buffers[process.stderr] or b""
+        return bytes(stdout), bytes(stderr)
 
     def _transfer(self, stream: IO[bytes]) -> bool:
         """Read or write one chunk. Return False when the stream is finished."""

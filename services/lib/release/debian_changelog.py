@@ -10,6 +10,7 @@ from typing import Any
 from services.lib.release.debian_version import Version
 
 _HEADER = re.compile(r"^[a-z0-9][a-z0-9+.-]* \(([^()\s]+)\) ", re.MULTILINE)
+"""The start of an entry, such as `openssl (3.0.15-1) bookworm; urgency=medium`."""
 _CVE = re.compile(r"\bCVE-(\d{4})-(\d{4,7})\b")
 MAX_ENTRIES = 40
 """The number of entries to parse. This covers several years of a stable release."""
@@ -33,18 +34,20 @@ def _entries(text: str) -> Iterator[ChangelogEntry]:
     ends = [header.start() for header in headers[1:]] + [len(text)]
     for header, end in zip(headers, ends, strict=False):
         body = text[header.end() : end]
-        found = {match[0]: (int(match[1]), int(match[2])) for match in _CVE.finditer(body)}
-        yield ChangelogEntry(header[1], tuple(sorted(found, key=lambda cve: found[cve])))
+        cves = dict.fromkeys(match[0] for match in _CVE.finditer(body))
+        yield ChangelogEntry(header[1], tuple(sorted(cves, key=_year_and_number)))
+
+
+def _year_and_number(cve: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in cve.split("-")[1:])
 
 
 def fixed_between(entries: tuple[ChangelogEntry, ...], old: str, new: str) -> tuple[str, ...]:
     """Return the CVE IDs of the versions after `old`, up to and including `new`."""
     low = Version(old)
     high = Version(new)
-    found = {
-        fix for entry in entries if low < Version(entry.version) <= high for fix in entry.fixes
-    }
-    return tuple(sorted(found, key=lambda cve: tuple(int(part) for part in cve.split("-")[1:])))
+    cves = {fix for entry in entries if low < Version(entry.version) <= high for fix in entry.fixes}
+    return tuple(sorted(cves, key=_year_and_number))
 
 
 def fixed_cves(old: Mapping[str, Any], new: Mapping[str, Any]) -> tuple[str, ...]:
