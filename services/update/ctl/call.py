@@ -70,8 +70,8 @@ def call(
         )
         reply = _await_reply(connection, message, on_status)
         if reply.header.message_type is not MessageType.error:
-            found: tuple[object, ...] = reply.body
-            return found
+            results: tuple[object, ...] = reply.body
+            return results
         if reply.header.fields[HeaderFields.error_name] != SHUTTING_DOWN:
             break
     raise _to_call_error(reply)
@@ -99,10 +99,10 @@ def _await_reply(
     serial = next(connection.outgoing_serial)
     connection.send(message, serial=serial)
     while True:
-        found = connection.receive()
-        if found.header.fields.get(HeaderFields.reply_serial) == serial:
-            return found
-        status = status_of(found)
+        received = connection.receive()
+        if received.header.fields.get(HeaderFields.reply_serial) == serial:
+            return received
+        status = status_of(received)
         if status is not None and on_status is not None:
             on_status(status)
 

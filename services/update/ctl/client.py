@@ -42,16 +42,17 @@ def action(argv: Sequence[str]) -> str:
 
     As with gflags, `-` can stand for `_`, and a flag can be written `-flag=BOOLEAN` or `-noflag`.
     """
-    plain: dict[str, bool] = {}
+    # Rewrite each known flag as `-name`. Other words are left for the parser to reject.
+    is_set_by_word: dict[str, bool] = {}
     for word in argv:
         match = _FLAG.fullmatch(word)
         name = match["name"].replace("-", "_") if match else ""
         value = (match["value"] or "true").lower() if match else ""
         if match and name in _FLAGS and value in (*_TRUE, *_FALSE):
-            plain[f"-{name}"] = value in _TRUE and not match["no"]
+            is_set_by_word[f"-{name}"] = value in _TRUE and not match["no"]
         elif name != "logtostderr":
-            plain["--help" if name == "help" else word] = True
-    args = parser().parse_args([word for word, is_set in plain.items() if is_set])
+            is_set_by_word["--help" if name == "help" else word] = True
+    args = parser().parse_args([word for word, is_set in is_set_by_word.items() if is_set])
     chosen = next((name for name in _FLAGS if getattr(args, name)), None)
     if chosen is None:
         parser().error(f"one of these flags is required: -{', -'.join(_FLAGS)}")
@@ -74,20 +75,21 @@ def watch(connection: DBusConnection) -> None:
     while True:
         status = status_of(connection.receive())
         if status is not None:
-            found = (f"  {name}: {value}" for name, value in zip(names, status, strict=True))
-            print("Got status update:", *found, sep="\n", file=sys.stderr, flush=True)
+            fields = (f"  {name}: {value}" for name, value in zip(names, status, strict=True))
+            print("Got status update:", *fields, sep="\n", file=sys.stderr, flush=True)
 
 
 def update(connection: DBusConnection) -> None:
     """Update and wait. Print the status at each change of state, and every few seconds."""
-    printed: LegacyStatus | None = None
+    printed_operation: str | None = None
     printed_at = 0.0
 
     def show(status: LegacyStatus) -> None:
-        nonlocal printed, printed_at
+        nonlocal printed_operation, printed_at
         now = time.monotonic()
-        if printed is None or status[2] != printed[2] or now - printed_at >= _PRINT_INTERVAL_S:
-            printed = status
+        _, _, operation, _, _ = status
+        if operation != printed_operation or now - printed_at >= _PRINT_INTERVAL_S:
+            printed_operation = operation
             printed_at = now
             print(lines(status), flush=True)
 

@@ -36,8 +36,8 @@ def read(releases: Releases) -> dict[str, Any]:
     known = catalog.load(HistoryStore())
     with suppress(StrakeError):
         known = Catalog(settings.load().effective_channel(state), known.published)
-    name = ExtensionHost().os_release().get("ID", "")
-    return document(releases, name, known, state.pin, status.load_status().operation)
+    os_id = ExtensionHost().os_release().get("ID", "")
+    return document(releases, os_id, known, state.pin, status.load_status().operation)
 
 
 def document(
@@ -65,22 +65,26 @@ def document(
         }
 
     is_idle = operation in (Operation.IDLE, Operation.UPDATED_NEED_REBOOT)
-    kept = [each for each in releases.all if each.place is Place.KEPT and not each.problem]
+    kept = [
+        release for release in releases.all if release.place is Place.KEPT and not release.problem
+    ]
     return {
-        "deployments": [deployment(each) for each in map(releases.at, _ORDER) if each],
+        "deployments": [deployment(release) for release in map(releases.at, _ORDER) if release],
         "transaction": None if is_idle else ["Upgrade", str(operation), "/"],
         "cached-update": None,
         "update-driver": None,
-        "kept": [str(each.version) for each in kept],
+        "kept": [str(release.version) for release in kept],
     }
 
 
-def as_text(found: Mapping[str, Any], *, booted: bool, verbose: bool) -> str:
+def as_text(status_document: Mapping[str, Any], *, booted: bool, verbose: bool) -> str:
     """Format the document of `status`."""
-    blocks = ["\n".join(_deployment_lines(each)) for each in found["deployments"]]
-    if verbose and found["kept"]:
-        blocks.append(f"Kept: {' '.join(found['kept'])}")
-    state = f"State: {'busy' if found['transaction'] else 'idle'}"
+    blocks = [
+        "\n".join(_deployment_lines(deployment)) for deployment in status_document["deployments"]
+    ]
+    if verbose and status_document["kept"]:
+        blocks.append(f"Kept: {' '.join(status_document['kept'])}")
+    state = f"State: {'busy' if status_document['transaction'] else 'idle'}"
     return "\n".join(
         [state, "BootedDeployment:" if booted else "Deployments:", "\n\n".join(blocks)]
     )
@@ -95,18 +99,19 @@ def package_diff(
     """Format the output of `db diff`. `sides` has a description and the version of both ends."""
     (old_name, old), (new_name, new) = sides
     if style == "json":
-        found = {
+        diff_document = {
             "ostree-commit-from": _checksum(releases, old),
             "ostree-commit-to": _checksum(releases, new),
             "pkgdiff": [_change_as_json(change) for change in changes],
             "advisories": [],
         }
-        return json.dumps(found, indent=2)
+        return json.dumps(diff_document, indent=2)
     lines = [
         f"ostree diff commit from: {old_name} ({_checksum(releases, old)})",
         f"ostree diff commit to:   {new_name} ({_checksum(releases, new)})",
     ]
-    return "\n".join([*lines, *(_diff_lines if style == "diff" else _block_lines)(changes)])
+    lines += _diff_lines(changes) if style == "diff" else _block_lines(changes)
+    return "\n".join(lines)
 
 
 def _deployment_lines(deployment: Mapping[str, Any]) -> Iterator[str]:
@@ -151,6 +156,7 @@ def _block_lines(changes: Sequence[contents.PackageChange]) -> Iterator[str]:
 
 
 def _diff_lines(changes: Sequence[contents.PackageChange]) -> Iterator[str]:
+    """Yield `!old` and `=new` for a changed package, `-old` if removed, and `+new` if added."""
     for change in changes:
         signs = "!=" if change.before and change.after else "-+"
         for sign, version in zip(signs, (change.before, change.after), strict=True):

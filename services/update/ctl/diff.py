@@ -28,6 +28,7 @@ def run(versions: Sequence[str], *, as_json: bool) -> None:
     """Print the difference that the arguments ask for. Raises StrakeError or OSError."""
     if versions:
         releases = Releases.read()
+        # A single version is compared with the running one.
         *_, old, new = releases.running, *map(releases.resolve, versions)
         with local.lists() as (lists, problem):
             document = Comparison(lists, releases, problem).between(old, new)
@@ -65,17 +66,17 @@ class Comparison:
             "hidden": lambda: self.hidden(new),
         }
         document: dict[str, Any] = {"from": str(old), "to": str(new), "notes": []}
-        errors = []
+        errors: dict[str, StrakeError] = {}
         for name, find in parts.items():
             try:
                 document[name] = find()
             except StrakeError as error:
                 document[name] = None
-                errors.append(self.explained(error))
+                errors[name] = self.explained(error)
                 label = "hidden files" if name == "hidden" else name
-                document["notes"].append(f"the {label} are unknown: {errors[-1].message}")
+                document["notes"].append(f"the {label} are unknown: {errors[name].message}")
         if document["packages"] is None and document["files"] is None:
-            raise errors[1]
+            raise errors["files"]
         return document
 
     def hidden(self, new: Version) -> list[dict[str, str]]:
@@ -84,7 +85,7 @@ class Comparison:
         return list(map(asdict, hidden.find(running, self._tree(new))))
 
     def explained(self, error: StrakeError) -> StrakeError:
-        """Add to the error about a list why it was not downloaded, and what lists the releases."""
+        """Extend the error about a missing list with the repository's problem and a hint."""
         cause = f", and the repository cannot be used: {self._problem}" if self._problem else ""
         if isinstance(error, NotOfferedError | trust.NotFoundError):
             advice = error.advice if isinstance(error, NotOfferedError) else ""
@@ -106,8 +107,9 @@ class Comparison:
         return self._trees[version]
 
     def _scan(self, version: Version, error: StrakeError) -> Tree:
-        here = self._releases.of(version)
-        if here is None or (not here.root_hash and here.place is Place.RUNNING):
+        """Read the file list from the release on this machine, or raise `error` if it cannot be."""
+        release = self._releases.of(version)
+        if release is None or (not release.root_hash and release.place is Place.RUNNING):
             raise error
         if os.geteuid() != 0:
             raise NotOfferedError(error.message, "run the command with sudo to read the release")

@@ -20,6 +20,7 @@ from services.update.machine.status import WORK
 from services.update.repository import published
 
 _Result = TypeVar("_Result")
+_MIN_HASH_DIGITS = 7
 _LOOK_S = 20.0
 """How long a command waits for the repository before it uses what the machine has."""
 
@@ -32,7 +33,7 @@ class Releases:
 
     @classmethod
     def read(cls) -> Releases:
-        """Read them. Other users than root cannot see the disk, and ask the agent."""
+        """Read the releases from the disk. Only root can, so other users ask the agent."""
         if os.geteuid() == 0:
             return cls(inventory.of_this_machine())
         with call.connect() as connection:
@@ -46,16 +47,19 @@ class Releases:
 
     def at(self, place: Place) -> LocalRelease | None:
         """Return the first release in a place."""
-        return next((each for each in self.all if each.place is place), None)
+        return next((release for release in self.all if release.place is place), None)
 
     def of(self, version: Version) -> LocalRelease | None:
         """Return the release with a version."""
-        return next((each for each in self.all if each.version == version), None)
+        return next((release for release in self.all if release.version == version), None)
 
     def resolve(self, text: str) -> Version:
         """Parse a version, or look up a root hash by its first 7 digits or more."""
-        found = [each for each in self.all if len(text) >= 7 and each.root_hash.startswith(text)]
-        return found[0].version if len(found) == 1 else parse_version(text)
+        if len(text) >= _MIN_HASH_DIGITS:
+            matches = [release for release in self.all if release.root_hash.startswith(text)]
+            if len(matches) == 1:
+                return matches[0].version
+        return parse_version(text)
 
 
 def read_channel() -> trust.Channel:
@@ -82,13 +86,13 @@ def lists() -> Iterator[tuple[contents.Lists, str]]:
     """Yield the source of package and file lists, and why it has no repository, or ""."""
     with ExitStack() as stack:
         try:
-            read_channel()
-            found = contents.Lists(HistoryStore(), *stack.enter_context(_session()))
+            read_channel()  # fails if the repository does not answer in time
+            source = contents.Lists(HistoryStore(), *stack.enter_context(_session()))
             problem = ""
         except StrakeError as error:
-            found = contents.Lists(HistoryStore())
+            source = contents.Lists(HistoryStore())
             problem = error.message
-        yield found, problem
+        yield source, problem
 
 
 @contextmanager

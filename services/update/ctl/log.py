@@ -42,25 +42,26 @@ def run(*, as_json: bool) -> None:
         with suppress(StrakeError):
             if (channel := settings.load().effective_channel(state)) != known.channel:
                 known = Catalog(channel, {}, known.withdrawn)
-    found = list(rows(known, Releases.read(), state))
+    release_rows = list(rows(known, Releases.read(), state))
     if as_json:
-        document = {"channel": known.channel or None, "releases": found, "notes": notes}
+        document = {"channel": known.channel or None, "releases": release_rows, "notes": notes}
         print(json.dumps(document, indent=1))
         return
-    print(f"channel: {known.channel or 'unknown'}\n{as_text(found)}")
+    print(f"channel: {known.channel or 'unknown'}\n{as_text(release_rows)}")
     for note in notes:
         print(f"note: {note}", file=sys.stderr)
 
 
 def rows(known: Catalog, releases: Releases, state: State) -> Iterator[dict[str, Any]]:
     """Yield the description of each release, newest first."""
-    ran = {releases.running, *(each.previous for each in state.history)}
-    ran |= {each.version for each in state.history if each.result is Result.GOOD}
-    ran |= {each.version for each in releases.all if each.place is Place.KEPT}
-    tried = {each.version for each in state.history if each.result is Result.FAILED}
+    ran = {releases.running, *(entry.previous for entry in state.history)}
+    ran |= {entry.version for entry in state.history if entry.result is Result.GOOD}
+    ran |= {release.version for release in releases.all if release.place is Place.KEPT}
+    tried = {entry.version for entry in state.history if entry.result is Result.FAILED}
     versions = {*known.published, *known.withdrawn, *ran, *tried}
-    for version in sorted(versions | {each.version for each in releases.all}, reverse=True):
-        here = releases.of(version)
+    versions |= {release.version for release in releases.all}
+    for version in sorted(versions, reverse=True):
+        local_release = releases.of(version)
         yield {
             "version": str(version),
             "published": known.published.get(version),
@@ -70,17 +71,17 @@ def rows(known: Catalog, releases: Releases, state: State) -> Iterator[dict[str,
             "failed": version in state.failed,
             "rejected": version in state.rejected,
             "pinned": version == state.pin,
-            "place": here.place if here else None,
-            "kept": here is not None and not here.problem,
-            "bytes": here.size if here else 0,
-            "problem": (here.problem or None) if here else None,
+            "place": local_release.place if local_release else None,
+            "kept": local_release is not None and not local_release.problem,
+            "bytes": local_release.size if local_release else 0,
+            "problem": (local_release.problem or None) if local_release else None,
         }
 
 
-def as_text(found: Sequence[Mapping[str, Any]]) -> str:
+def as_text(release_rows: Sequence[Mapping[str, Any]]) -> str:
     """Format the releases as a table."""
     table = [("VERSION", "PUBLISHED", "RAN HERE", "ON THIS MACHINE", "")]
-    for row in found:
+    for row in release_rows:
         remarks = [
             "pinned" if row["pinned"] else "",
             "failed" if row["failed"] and not row["rejected"] else "",
@@ -88,7 +89,7 @@ def as_text(found: Sequence[Mapping[str, Any]]) -> str:
             "" if row["withdrawn"] is None else f"withdrawn: {row['withdrawn']}",
             row["problem"] or "",
         ]
-        date = (row["published"] or "-")[:10]
+        date = (row["published"] or "-")[: len("YYYY-MM-DD")]
         ran = "yes" if row["ran"] else "-"
         table.append((row["version"], date, ran, _place(row), "; ".join(filter(None, remarks))))
     return format_table(table)
@@ -102,8 +103,8 @@ def _place(row: Mapping[str, Any]) -> str:
 
 def _installed(state: State, version: Version) -> str | None:
     times = [
-        each.time
-        for each in state.history
-        if each.version == version and each.result is not Result.DROPPED
+        entry.time
+        for entry in state.history
+        if entry.version == version and entry.result is not Result.DROPPED
     ]
     return rfc3339(times[-1]) if times else None

@@ -25,7 +25,8 @@ def roll_back(*, with_etc: bool) -> tuple[str, str, list[str]]:
     if os.geteuid() != 0:
         raise UpdateError("this command requires root", "run it with sudo")
     # The agent may reboot as soon as it has staged the release, so /etc comes first.
-    with _reverted() if with_etc else _snapshotted() as lines:
+    etc_step = _reverted() if with_etc else _snapshotted()
+    with etc_step as lines:
         staged, why = call_agent("Rollback")
     return staged, why, lines
 
@@ -41,7 +42,7 @@ def _snapshotted() -> Iterator[list[str]]:
 def _reverted() -> Iterator[list[str]]:
     host = disk.this_machine()
     release = attempt.previous_release(host)
-    if host.next_boot_version == release.version > host.version:
+    if host.next_boot_version == release.version and release.version > host.version:
         raise UpdateError(
             f"the update to {release.version} is staged but has not booted, so it has not changed "
             "/etc",

@@ -56,10 +56,10 @@ def parser() -> argparse.ArgumentParser:
         _flag(added, "print the result as JSON", "-j", "--json")
         return added
 
-    state = command("status", "list the deployments", _status)
-    _flag(state, "list only the booted deployment", "-b", "--booted")
-    _flag(state, "list the kept releases too", "-v", "--verbose")
-    _flag(state, "exit with 77 if a deployment is pending", "--pending-exit-77")
+    status_command = command("status", "list the deployments", _status)
+    _flag(status_command, "list only the booted deployment", "-b", "--booted")
+    _flag(status_command, "list the kept releases too", "-v", "--verbose")
+    _flag(status_command, "exit with 77 if a deployment is pending", "--pending-exit-77")
     upgrade = command("upgrade", "install the channel's newest release", _change, "update")
     _flag(upgrade, "only say whether there is an update; exit with 77 if not", "--check")
     deploy = command("deploy", "install a version", _change)
@@ -68,20 +68,22 @@ def parser() -> argparse.ArgumentParser:
     rebase.add_argument("refspec", nargs="?", default="", metavar="CHANNEL")
     rebase.add_argument("revision", nargs="?", default="", metavar="VERSION")
     rebase.add_argument("-b", "--branch", help="the channel")
-    back = command("rollback", "boot the other deployment next", _rollback)
-    _flag(back, "take /etc back too", "--etc")
-    for each in (upgrade, deploy, rebase):
-        _flag(each, "only show the package changes; exit with 77 if there are none", "--preview")
-        _flag(each, "exit with 77 if nothing changes", "--unchanged-exit-77")
-        _flag(each, "has no effect: there is no driver such as Zincati", "--bypass-driver")
+    rollback_command = command("rollback", "boot the other deployment next", _rollback)
+    _flag(rollback_command, "take /etc back too", "--etc")
+    for subparser in (upgrade, deploy, rebase):
+        _flag(
+            subparser, "only show the package changes; exit with 77 if there are none", "--preview"
+        )
+        _flag(subparser, "exit with 77 if nothing changes", "--unchanged-exit-77")
+        _flag(subparser, "has no effect: there is no driver such as Zincati", "--bypass-driver")
     upgrade.add_argument(
         "--upgrade-unchanged-exit-77",
         dest="unchanged_exit_77",
         action="store_true",
         help=argparse.SUPPRESS,
     )
-    for each in (upgrade, deploy, rebase, back):
-        _flag(each, "reboot afterwards", "-r", "--reboot")
+    for subparser in (upgrade, deploy, rebase, rollback_command):
+        _flag(subparser, "reboot afterwards", "-r", "--reboot")
     cleanup = command("cleanup", "cancel the pending deployment", _cancel)
     cleanup.add_argument("-p", "--pending", action="store_true", required=True)
     cleanup.set_defaults(reboot=False)
@@ -108,11 +110,13 @@ def channel_of(refspec: str) -> str:
         )
     *folders, channel = re.split("[:/]", refspec)
     own = architectures.running()
-    if other := next((e for e in map(architectures.find, folders) if e and e != own), None):
-        raise UnsupportedError(
-            f"{refspec} is for {other}, and this machine is {own}",
-            f"name only the channel, {channel}",
-        )
+    for folder in folders:
+        architecture = architectures.find(folder)
+        if architecture and architecture != own:
+            raise UnsupportedError(
+                f"{refspec} is for {architecture}, and this machine is {own}",
+                f"name only the channel, {channel}",
+            )
     return channel.lower()
 
 
@@ -124,7 +128,9 @@ def _status(args: argparse.Namespace) -> int:
     releases = Releases.read()
     document = deployments.read(releases)
     if args.booted:
-        document["deployments"] = [each for each in document["deployments"] if each["booted"]]
+        document["deployments"] = [
+            deployment for deployment in document["deployments"] if deployment["booted"]
+        ]
     text = deployments.as_text(document, booted=args.booted, verbose=args.verbose)
     print(json.dumps(document, indent=2) if args.json else text)
     return UNCHANGED if args.pending_exit_77 and releases.at(Place.STAGED) else 0
@@ -135,7 +141,7 @@ def _change(args: argparse.Namespace) -> int:
     before = Releases.read()
     revision = args.revision
     channel = ""
-    if "branch" in args:
+    if "branch" in args:  # only `rebase` has this option
         if args.branch:  # the only positional argument is then the version
             revision = args.refspec
         if not (channel := channel_of(args.branch or args.refspec)):
@@ -159,16 +165,16 @@ def _preview(args: argparse.Namespace, version: str, channel: str) -> int:
     if args.reboot:
         raise UnsupportedError("--reboot cannot be combined with --check or --preview")
     (text,) = progress.call_agent("Preview", "ss", version, channel)
-    found = json.loads(text)
+    document = json.loads(text)
     if args.json:
         print(text)
-    elif found["version"] is None:
-        print(f"{preview.as_text(found)}\nNo updates available.")
+    elif document["version"] is None:
+        print(f"{preview.as_text(document)}\nNo updates available.")
     elif args.preview:
-        print(preview.as_text(found))
+        print(preview.as_text(document))
     else:
-        print(f"AvailableUpdate:\n        Version: {found['version']}")
-    return 0 if found["version"] else UNCHANGED
+        print(f"AvailableUpdate:\n        Version: {document['version']}")
+    return 0 if document["version"] else UNCHANGED
 
 
 def _cancel(args: argparse.Namespace) -> int:
@@ -185,7 +191,7 @@ def _cancel(args: argparse.Namespace) -> int:
 
 
 def _rollback(args: argparse.Namespace) -> int:
-    """Roll back. If a deployment is pending, the way back leads to the booted one."""
+    """Roll back. Without `--etc`, a pending deployment is cancelled instead."""
     if not args.etc and Releases.read().at(Place.STAGED):
         return _cancel(args)
     staged, why, lines = rollback.roll_back(with_etc=args.etc)
@@ -206,7 +212,8 @@ def _db_diff(args: argparse.Namespace) -> int:
     sides = [(text, releases.resolve(text)) for text in (args.old, args.new) if text]
     booted = ("booted deployment", releases.running)
     if sides:
-        sides = [booted, *sides][-2:]
+        if len(sides) == 1:
+            sides.insert(0, booted)
     elif pending := releases.at(Place.STAGED):
         sides = [booted, ("pending deployment", pending.version)]
     elif other := releases.at(Place.SLOT):
@@ -216,9 +223,10 @@ def _db_diff(args: argparse.Namespace) -> int:
             "there is no pending or rollback deployment to compare with",
             "name a version from `strakectl log`",
         )
+    (_, old), (_, new) = sides
     with local.lists() as (lists, problem):
         try:
-            changes = contents.package_changes(lists, sides[0][1], sides[1][1])
+            changes = contents.package_changes(lists, old, new)
         except StrakeError as error:
             raise diff.Comparison(lists, releases, problem).explained(error) from error
     print(deployments.package_diff(releases, sides, changes, args.format))

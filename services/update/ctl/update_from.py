@@ -36,17 +36,18 @@ def origin(args: argparse.Namespace) -> Iterator[Origin]:
     Raises:
         UpdateError: the directory does not exist, or the caller is not root.
     """
-    text = args.location
-    if text is None or ("://" in text and not local_directory(text)):
-        yield Origin(text or "", "", args.accept_expired)
+    location = args.location
+    is_remote_url = location is not None and "://" in location and not local_directory(location)
+    if location is None or is_remote_url:
+        yield Origin(location or "", "", args.accept_expired)
         return
     if os.geteuid() != 0:
         raise UpdateError("this command requires root", "run it with sudo")
-    directory = Path(os.path.abspath(local_directory(text) or text))
-    if not text or not os.path.isdir(directory):
-        problem = "not a" if text and os.path.exists(directory) else "no such"
+    directory = Path(os.path.abspath(local_directory(location) or location))
+    if not location or not os.path.isdir(directory):
+        problem = "not a" if location and os.path.exists(directory) else "no such"
         raise UpdateError(
-            f"--from {text}: {problem} directory",
+            f"--from {location}: {problem} directory",
             "mount the medium, and name the directory that the releases were exported to",
             command="lsblk --fs",
         )

@@ -52,11 +52,13 @@ def run(name: str | None, *, everything: bool, as_json: bool) -> None:
     flavor = variants.running().name
     store = HistoryStore()
     try:
-        found = local.look(lambda session, channel: fetch(store, session, channel, version, flavor))
-        knowledge = from_lists(store, version, flavor, found, "")
+        published = local.look(
+            lambda session, channel: fetch(store, session, channel, version, flavor)
+        )
+        knowledge = from_lists(store, version, flavor, published, problem="")
     except StrakeError as error:
-        knowledge = from_lists(store, version, flavor, {}, error.message)
-    unused = {_TOOLBOX, *(each.name for each in extensions.read().entries if not each.loaded)}
+        knowledge = from_lists(store, version, flavor, {}, problem=error.message)
+    unused = {_TOOLBOX, *(entry.name for entry in extensions.read().entries if not entry.loaded)}
     document = describe(knowledge, unused, utc_now(), name, everything=everything)
     if as_json:
         print(json.dumps(document, indent=1))
@@ -72,8 +74,9 @@ def fetch(
     """Return the published lists of a release, and of the channel's newest if that is later."""
     wanted = [version]
     current = session.channel(channel, version).current
-    wanted += [current.version] if current and current.version > version else []
-    return {each: lists.fetch(store, session, channel, each, flavor) for each in wanted}
+    if current and current.version > version:
+        wanted.append(current.version)
+    return {release: lists.fetch(store, session, channel, release, flavor) for release in wanted}
 
 
 def from_lists(
@@ -90,8 +93,12 @@ def from_lists(
     """
     notes = [f"the repository was not consulted: {problem}"] if problem else []
     own = published.get(version)
-    if own is None and (own := lists.stored(store, version, flavor)) is not None and not problem:
-        notes.append(f"the repository has no list for {version} now, so the stored one is shown")
+    if own is None:
+        own = lists.stored(store, version, flavor)
+        if own is not None and not problem:
+            notes.append(
+                f"the repository has no list for {version} now, so the stored one is shown"
+            )
     if own is None:
         cause = problem or "the repository has no advisories for it"
         raise NotOfferedError(
@@ -121,17 +128,14 @@ def describe(
 ) -> dict[str, Any]:
     """Return the output of `--json`. `unused` are the parts of the release that do not run here."""
     own = knowledge.own
-    newer = knowledge.newer
     notes = list(knowledge.notes)
     rows = [
         {
-            **asdict(each),
-            "applies": any(part not in unused for part in each.parts),
-            "fixed_in": str(newer[0])
-            if newer and newer[1].is_free_of(each.id, own.as_of)
-            else None,
+            **asdict(vulnerability),
+            "applies": any(part not in unused for part in vulnerability.parts),
+            "fixed_in": _fixed_in(knowledge, vulnerability.id),
         }
-        for each in (own.by_id.get(name, ()) if name else own.vulnerabilities)
+        for vulnerability in (own.by_id.get(name, ()) if name else own.vulnerabilities)
     ]
     shown = rows if everything or name else [row for row in rows if row["applies"]]
     if hidden := len(rows) - len(shown):
@@ -151,7 +155,17 @@ def describe(
         "vulnerabilities": shown,
         "notes": [*notes, *own.gaps],
     }
-    return document | ({"id": name, "status": _status(own, name, rows)} if name else {})
+    if name:
+        return document | {"id": name, "status": _status(own, name, rows)}
+    return document
+
+
+def _fixed_in(knowledge: Knowledge, name: str) -> str | None:
+    """Return the version of the newer release, if that is free of a vulnerability."""
+    if knowledge.newer is None:
+        return None
+    version, assessment = knowledge.newer
+    return str(version) if assessment.is_free_of(name, knowledge.own.as_of) else None
 
 
 def _status(own: Assessment, name: str, rows: Sequence[Mapping[str, Any]]) -> str:
@@ -175,7 +189,7 @@ def lines(document: Mapping[str, Any]) -> Iterator[str]:
     age = counted(days, "day") if days else counted(document["age"] // 3600, "hour")
     variant = variants.of(architectures.named(document["architecture"]), document["flavor"])
     yield f"release: {document['version']}, {variant.title}"
-    yield f"as of:   {document['as_of'][:10]}, {age} ago"
+    yield f"as of:   {document['as_of'][: len('YYYY-MM-DD')]}, {age} ago"
     if "id" in document:
         yield f"{document['id']} {_STATUSES[document['status']]}"
         for row in rows:

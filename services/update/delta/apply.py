@@ -32,6 +32,10 @@ KERNEL_BLOCK_SIZE = 8 << 20
 
 _MAX_UKI_SIZE = 256 << 20
 _MAX_KERNEL_BLOCKS = 64
+_MAX_LZ4_LEVEL = 12
+_LENGTH_PREFIX = 4
+"""The size of the length field that precedes each LZ4 block of the kernel."""
+_SHA256_SIZE = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +68,14 @@ class Header:
             uki = raw["uki"]
             root_hash = str(new["root_hash"])
             salt = bytes.fromhex(new["salt"])
-            if len(bytes.fromhex(root_hash)) != 32 or len(bytes.fromhex(old["root_hash"])) != 32:
+            if (
+                len(bytes.fromhex(root_hash)) != _SHA256_SIZE
+                or len(bytes.fromhex(old["root_hash"])) != _SHA256_SIZE
+            ):
                 raise corrupt_delta("the header has an invalid root hash")
             blocks = checked_int(new["blocks"], "the slot's size", MAX_SLOT_SIZE // BLOCK)
             start = checked_int(new["start"], "the hash tree's offset", blocks + 1)
+            # The verity superblock lies between the data blocks and the hash tree.
             if blocks < 2 or start != blocks + 1:
                 raise corrupt_delta("the header has an invalid slot layout")
             return cls(
@@ -75,8 +83,12 @@ class Header:
                 verity=VerityParams(UUID(root_hash[:32]), blocks, start, root_hash, salt),
                 uki_bytes=checked_int(uki["bytes"], "the UKI's size", _MAX_UKI_SIZE),
                 uki_sha256=str(uki["sha256"]),
-                cluster_level=checked_int(raw["clusters"]["level"], "a compression level", 12),
-                kernel_level=checked_int(raw["kernel"]["level"], "a compression level", 12),
+                cluster_level=checked_int(
+                    raw["clusters"]["level"], "a compression level", _MAX_LZ4_LEVEL
+                ),
+                kernel_level=checked_int(
+                    raw["kernel"]["level"], "a compression level", _MAX_LZ4_LEVEL
+                ),
             )
         except (KeyError, TypeError, ValueError) as error:
             raise corrupt_delta("the header is incomplete") from error
@@ -114,34 +126,36 @@ def write_uki(delta_path: Path, old: ReleaseFiles, image: BinaryIO, lz4: Lz4 | N
     """
     with ExitStack() as stack:
         reader = stack.enter_context(Reader(delta_path))
-        file = stack.enter_context(open_fd(old.uki))
+        old_uki = stack.enter_context(open_fd(old.uki))
         header = Header.parse(reader.header)
         plan, streams = reader.part("uki")
         patches = Patches(streams)
-        size = os.fstat(file).st_size
+        old_size = os.fstat(old_uki).st_size
         try:
-            pieces = [
+            new_block_sizes = [
                 checked_int(value, "a kernel block's size", KERNEL_BLOCK_SIZE)
                 for value in plan["pieces"]
             ]
-            before = checked_int(plan["before"], "the kernel's offset", header.uki_bytes)
-            after = checked_int(plan["after"], "the kernel's end", header.uki_bytes)
-            table = [_block_location(value, size) for value in plan["old"]]
+            size_before_kernel = checked_int(
+                plan["before"], "the kernel's offset", header.uki_bytes
+            )
+            size_after_kernel = checked_int(plan["after"], "the kernel's end", header.uki_bytes)
+            old_blocks = [_block_location(value, old_size) for value in plan["old"]]
         except (KeyError, TypeError, ValueError) as error:
             raise corrupt_delta("the plan for the UKI is incomplete") from error
-        if max(len(pieces), len(table)) > _MAX_KERNEL_BLOCKS:
+        if max(len(new_block_sizes), len(old_blocks)) > _MAX_KERNEL_BLOCKS:
             raise corrupt_delta("the kernel has too many LZ4 blocks")
-        start, end = (table[0][0] - 4, sum(table[-1])) if table else (size, size)
-        image.writelines(patches.apply(buffered(file, 0, start), before))
-        if pieces:
+        kernel_start, kernel_end = _kernel_range(old_blocks, old_size)
+        image.writelines(patches.apply(buffered(old_uki, 0, kernel_start), size_before_kernel))
+        if new_block_sizes:
             kernel = stack.enter_context(TemporaryFile(dir=delta_path.parent))
             lz4 = lz4 or Lz4()
-            read = _decompress_kernel(lz4, file, table, kernel)
-            for length in pieces:
+            read_old_kernel = _decompress_kernel(lz4, old_uki, old_blocks, kernel)
+            for length in new_block_sizes:
                 _compress_block(
-                    lz4, patches.apply(read, length), length, image, header.kernel_level
+                    lz4, patches.apply(read_old_kernel, length), length, image, header.kernel_level
                 )
-        image.writelines(patches.apply(buffered(file, end, size), after))
+        image.writelines(patches.apply(buffered(old_uki, kernel_end, old_size), size_after_kernel))
     image.seek(0)
     digest = hashlib.sha256()
     while chunk := image.read(1 << 20):
@@ -156,6 +170,15 @@ def _block_location(raw: Sequence[object], size: int) -> tuple[int, int]:
         checked_int(at, "a kernel block's offset", size),
         checked_int(compressed, "a kernel block's length", size),
     )
+
+
+def _kernel_range(blocks: Sequence[tuple[int, int]], uki_size: int) -> tuple[int, int]:
+    """Return the start and end of the kernel's LZ4 blocks in the old UKI, or its end if none."""
+    if not blocks:
+        return uki_size, uki_size
+    first_offset, _ = blocks[0]
+    last_offset, last_length = blocks[-1]
+    return first_offset - _LENGTH_PREFIX, last_offset + last_length
 
 
 def _decompress_kernel(
@@ -183,7 +206,7 @@ def _compress_block(
         plain[at : at + len(piece)] = piece
         at += len(piece)
     size = lz4.compress(plain, length, compressed, 0, level)
-    image.write(size.to_bytes(4, "little"))
+    image.write(size.to_bytes(_LENGTH_PREFIX, "little"))
     image.write(memoryview(compressed)[:size])
 
 
@@ -212,21 +235,27 @@ def rebuild_slot(
         slot = stack.enter_context(open_fd(old.slot))
         header = Header.parse(reader.header)
         library = lz4 or Lz4()
-        files_plan, files = reader.part("files")
-        rest_plan, rest = reader.part("rest")
+        files_plan, files_streams = reader.part("files")
+        rest_plan, rest_streams = reader.part("rest")
         plan = SlotPlan.parse(files_plan, rest_plan, header.verity.start)
         old_digests = _leaves(old, slot, header.verity)
         writer = SlotWriter(header.verity, plan.extents, target, slot, old_digests)
         copies = stack.enter_context(writer.copying())
-        texts = _sources(reader, old.root)
-        prepared = stack.enter_context(bytecode.prepared(texts, old.root, delta_path.parent))
+        python_sources = _sources(reader, old.root)
+        prepared = stack.enter_context(
+            bytecode.prepared(python_sources, old.root, delta_path.parent)
+        )
         compressor = stack.enter_context(ThreadPoolExecutor(1))
 
         def compress(run: Run, plain: bytes) -> Future[bytes]:
             return compressor.submit(run.stored, plain, library, header.cluster_level)
 
-        stored = new_blocks.stored(plan, Patches(files), old.root, prepared, compress)
-        blocks = new_blocks.blocks(plan, stored, new_blocks.rest(plan, Patches(rest), slot))
+        compressed_runs = new_blocks.stored(
+            plan, Patches(files_streams), old.root, prepared, compress
+        )
+        blocks = new_blocks.blocks(
+            plan, compressed_runs, new_blocks.rest(plan, Patches(rest_streams), slot)
+        )
         writer.complete(copies, blocks.take, progress)
     return header.new_root_hash
 

@@ -12,6 +12,7 @@ import sys
 
 _LIBRARY = "libgmp.so.10"
 _LIMB = 8
+"""The size in bytes of a limb, the word that GMP calculates with."""
 
 
 def add_subtract(first: bytes, addend: bytes, subtrahend: bytes) -> bytes:
@@ -24,14 +25,14 @@ def add_subtract(first: bytes, addend: bytes, subtrahend: bytes) -> bytes:
     if min(len(addend), len(subtrahend)) < size:
         raise ValueError("an operand is shorter than the first")
     if gmp is None or not size:
-        one, other, third = (
+        base, plus, minus = (
             int.from_bytes(data[:size], "little") for data in (first, addend, subtrahend)
         )
-        return (one + other - third).to_bytes(size + 1, "little", signed=True)[:size]
+        return (base + plus - minus).to_bytes(size + 1, "little", signed=True)[:size]
     if size % _LIMB:
-        return add_subtract(
-            *(data[:size] + bytes(-size % _LIMB) for data in (first, addend, subtrahend))
-        )[:size]
+        padding = bytes(-size % _LIMB)  # up to a whole number of limbs
+        padded = (data[:size] + padding for data in (first, addend, subtrahend))
+        return add_subtract(*padded)[:size]
     result = bytearray(size)
     pointer = ctypes.byref(ctypes.c_char.from_buffer(result))
     limbs = ctypes.c_long(size // _LIMB)

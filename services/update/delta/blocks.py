@@ -56,7 +56,8 @@ class BlockSources:
     def read(self, first: int, count: int) -> bytes:
         """Read `count` consecutive blocks, starting at index `first`."""
         file = self.running if first < _FETCHED else self.fetched
-        file.seek(first % _FETCHED * BLOCK)
+        block_in_file = first % _FETCHED
+        file.seek(block_in_file * BLOCK)
         return file.read(count * BLOCK)
 
     def add(self, block: bytes) -> int:
@@ -157,13 +158,13 @@ def plan(
     sources = array("i", [_MISSING]) * verity.blocks
     needed = _BlockIndex(leaves)
     first_copy = array("i", range(verity.blocks))
-    existing = _digests(target, verity, verity.blocks)
+    target_digests = _digests(target, verity, verity.blocks)
     total = (verity.blocks + local.blocks) * BLOCK
     for at in range(verity.blocks):
         if at % _BATCH_BLOCKS == 0:
             progress(at * BLOCK, total)
         leaf = leaves[at * DIGEST : (at + 1) * DIGEST]
-        if next(existing, None) == leaf:
+        if next(target_digests, None) == leaf:
             sources[at] = _IN_PLACE
         else:
             first_copy[at] = needed.add(leaf, at)
@@ -173,6 +174,7 @@ def plan(
         at = needed.find(digest)
         if at != _MISSING and sources[at] == _MISSING:
             sources[at] = source
+    # Blocks with the same content share the source that was found for the first of them.
     for at, first in enumerate(first_copy):
         sources[at] = sources[first]
     if max(sources) < _FETCHED:

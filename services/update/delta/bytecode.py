@@ -41,17 +41,15 @@ class Source(NamedTuple):
 def sources(plan: Mapping[str, Any]) -> list[Source]:
     """Parse the list of source files in a plan. Raises IntegrityError."""
     try:
-        found = [Source(*source) for source in plan["sources"]]
+        files = [Source(*source) for source in plan["sources"]]
     except (KeyError, TypeError) as error:
         raise corrupt_delta("the plan for the Python sources is incomplete") from error
-    if not all(isinstance(source.path, str) and isinstance(source.base, str) for source in found):
+    if not all(isinstance(source.path, str) and isinstance(source.base, str) for source in files):
         raise corrupt_delta("a source has no path")
-    if (
-        sum(checked_int(source.size, "a source's size", MAX_SOURCE_SIZE) for source in found)
-        > MAX_TOTAL_SOURCE_SIZE
-    ):
+    total = sum(checked_int(source.size, "a source's size", MAX_SOURCE_SIZE) for source in files)
+    if total > MAX_TOTAL_SOURCE_SIZE:
         raise corrupt_delta("the Python sources are too large")
-    return found
+    return files
 
 
 def patched(files: Iterable[Source], patches: Patches, root: Path) -> Iterator[tuple[str, bytes]]:
@@ -65,7 +63,8 @@ class PreparedBytecode:
     """The patched sources and their bytecode, stored in two files of length-prefixed records."""
 
     def __init__(self, texts: IO[bytes], codes: IO[bytes]) -> None:
-        pairs = zip(list(_records(texts))[1::2], _records(codes), strict=True)
+        source_places = list(_records(texts))[1::2]  # the records alternate: path, content
+        pairs = zip(source_places, _records(codes), strict=True)
         self._places = [place for pair in pairs for place in pair]
 
     def read(self, index: int) -> Read:
@@ -94,7 +93,8 @@ def prepared(
             inputs.write(
                 compiler.record(f"/{path}".encode(errors="replace")) + compiler.record(text)
             )
-        if inputs.tell():
+        has_sources = inputs.tell() > 0
+        if has_sources:
             inputs.seek(0)
             _compile(root, inputs, outputs)
         yield PreparedBytecode(inputs, outputs)

@@ -126,9 +126,10 @@ def verified(slot: BinaryIO, verity: VerityParams) -> Iterator[bytes]:
     while at < end:
         data = slot.read(min(_BATCH_BLOCKS, end - at) * BLOCK)
         count = len(data) // BLOCK
-        below = max(0, min(count, verity.blocks - at))
-        found = b"".join(verity.digests(memoryview(data)[: below * BLOCK]))
-        if not count or found != leaves[at * DIGEST : (at + below) * DIGEST]:
+        # Only data blocks have a leaf. The superblock and the tree follow them.
+        data_blocks = max(0, min(count, verity.blocks - at))
+        digests = b"".join(verity.digests(memoryview(data)[: data_blocks * BLOCK]))
+        if not count or digests != leaves[at * DIGEST : (at + data_blocks) * DIGEST]:
             raise IntegrityError(f"the root slot failed verification at or after block {at}")
         yield data
         at += count

@@ -68,15 +68,15 @@ def stored(
 ) -> Iterator[bytes]:
     """Patch and compress each run, and yield its on-disk bytes. `root` has the old files."""
     queue: deque[tuple[int, Future[bytes]]] = deque()
-    size = 0
+    queued_bytes = 0
     for run in plan.runs:
         with _base(run, root, prepared) as old:
             plain = b"".join(patches.apply(old, run.end - run.start, run.start))
         queue.append((len(plain), compress(run, plain)))
-        size += len(plain)
-        while size > MAX_QUEUED_BYTES:
+        queued_bytes += len(plain)
+        while queued_bytes > MAX_QUEUED_BYTES:
             length, future = queue.popleft()
-            size -= length
+            queued_bytes -= length
             yield future.result()
     for _, future in queue:
         yield future.result()
@@ -85,8 +85,8 @@ def stored(
 def rest(plan: SlotPlan, patches: Patches, slot: int) -> Iterator[bytes]:
     """Yield the bytes outside of runs. Their patch base is read from the old slot on demand."""
     read = partial(read_exactly, slot)
-    kept = [(read, span.start * BLOCK, len(span) * BLOCK) for span in plan.kept]
-    return patches.apply(concatenated(kept), plan.rest)
+    base_pieces = [(read, span.start * BLOCK, len(span) * BLOCK) for span in plan.kept]
+    return patches.apply(concatenated(base_pieces), plan.rest)
 
 
 def _base(run: Run, root: Path, prepared: PreparedBytecode) -> AbstractContextManager[Read]:

@@ -31,7 +31,9 @@ MAX_CODE_SIZE = 1 << 20
 
 _NO_CHANGE = b"\x80" * CHUNK_SIZE
 _GAPS = [_NO_CHANGE[:gap] for gap in range(MAX_GAP + 1)]
+"""The filler for a gap of each length."""
 _FIELDS = struct.Struct(f"{FIELD}s" * 128)
+"""Splits off 128 fields in one call."""
 
 
 class Patches:
@@ -53,36 +55,36 @@ class Patches:
         same offset.
         """
         next_control = self._control
-        fresh: Callable[[int], bytes] = self._fresh.take
-        at = start
+        read_literal: Callable[[int], bytes] = self._fresh.take
+        old_at = start
         end = start + size
         add = 0
         take = 0
-        for first in range(start, end, CHUNK_SIZE):
-            here = first
-            last = min(first + CHUNK_SIZE, end)
+        for chunk_start in range(start, end, CHUNK_SIZE):
+            new_at = chunk_start
+            chunk_end = min(chunk_start + CHUNK_SIZE, end)
             parts = []
-            while here < last:
-                if not add and not take:
-                    at += next_control()
+            while new_at < chunk_end:
+                if not add and not take:  # the current step is finished
+                    old_at += next_control()
                     add = next_control()
                     take = next_control()
-                    fresh = self._fresh.take
+                    read_literal = self._fresh.take
                     if take < 0:
                         take = -take
-                        fresh = io.BytesIO(self._machine_code(here + add, take)).read
+                        read_literal = io.BytesIO(self._machine_code(new_at + add, take)).read
                     if add < 0 or not add + take:
                         raise corrupt_delta("a patch step produces no output")
                 if add:
-                    length = min(add, last - here)
-                    parts.append(old(at, length))
-                    at += length
+                    length = min(add, chunk_end - new_at)
+                    parts.append(old(old_at, length))
+                    old_at += length
                     add -= length
                 else:
-                    length = min(take, last - here)
-                    parts.append(fresh(length))
+                    length = min(take, chunk_end - new_at)
+                    parts.append(read_literal(length))
                     take -= length
-                here += length
+                new_at += length
             yield self._corrected(b"".join(parts))
         if add or take:
             raise corrupt_delta("a patch produces too much output")
@@ -108,6 +110,8 @@ class Patches:
             return chunk
         if not 0 < count * FIELD < len(chunk) + FIELD:
             raise corrupt_delta("a chunk has more corrections than bytes")
+        # Gaps and corrections alternate. The last gap is empty, and is there because `itemgetter`
+        # returns a tuple only for two or more indexes.
         parts = [b""] * (2 * count + 1)
         parts[::2] = itemgetter(*self._gaps.take(count), 0)(_GAPS)
         parts[1::2] = _fields(self._changes.take(count * FIELD))
@@ -118,6 +122,7 @@ class Patches:
 
 
 def _fields(data: bytes) -> list[bytes]:
+    """Split `data` into fields. It is padded to whole groups, and the padding is dropped again."""
     fields: list[bytes] = []
     for group in _FIELDS.iter_unpack(data + bytes(-len(data) % _FIELDS.size)):
         fields += group
@@ -126,6 +131,7 @@ def _fields(data: bytes) -> list[bytes]:
 
 
 def _addresses(stream: Stream) -> Iterator[int]:
+    """Yield the stream's big-endian addresses, decoding all that are buffered at once."""
     while True:
         data = stream.take(x86.WIDTH) + stream.take_buffered(x86.WIDTH)
         yield from map(itemgetter(0), struct.iter_unpack(">I", data))

@@ -106,15 +106,18 @@ def _extents(raw: object, blocks: int) -> Iterator[Extent]:
     For example, [3, 10, 2] copies the old blocks 3 to 12 to the new blocks 0 to 9, and rebuilds the
     new blocks 10 and 11. A negative number of blocks to skip goes back in the old slot.
     """
-    if not isinstance(raw, list) or len(raw) % 3 or {type(value) for value in raw} - {int}:
+    if not isinstance(raw, list) or len(raw) % 3 or any(type(value) is not int for value in raw):
         raise corrupt_delta("invalid list of slot steps")
-    counts = raw[1::3] + raw[2::3]
+    skips = raw[::3]
+    copies = raw[1::3]
+    rebuilds = raw[2::3]
+    counts = copies + rebuilds
     if min(counts, default=0) < 0 or max(map(abs, raw), default=0) > MAX_SLOT_SIZE:
         raise corrupt_delta("a slot step is out of range")
     if sum(counts) != blocks:
         raise corrupt_delta(f"the plan covers {sum(counts)} blocks, but the slot has {blocks}")
     first = source = 0
-    for skip, copy, rebuild in zip(raw[::3], raw[1::3], raw[2::3], strict=True):
+    for skip, copy, rebuild in zip(skips, copies, rebuilds, strict=True):
         yield Extent(first, copy, source + skip)
         yield Extent(first + copy, rebuild, None)
         first += copy + rebuild

@@ -75,14 +75,16 @@ class SlotWriter:
         rebuild: Callable[[int], bytes],
         progress: Callable[[float], None],
     ) -> None:
-        """Write the remaining blocks and the hash tree. `make(n)` returns the next n rebuilt bytes.
+        """Write the remaining blocks and the hash tree.
+
+        `rebuild(n)` returns the next n rebuilt bytes.
 
         Raises:
             IntegrityError: the blocks do not match the root hash.
         """
         for batch in _batches(extent for extent in self._extents if not _is_long_copy(extent)):
             if copies.done():
-                copies.result()
+                copies.result()  # raises early if the copying has failed
             self._write(batch, rebuild)
             progress(self._progress())
         while not wait([copies], _PROGRESS_S).done:
@@ -91,7 +93,8 @@ class SlotWriter:
         verity = self._verity
         leaves = b"".join(digests for _, digests in sorted(self._written))
         levels = verity.levels(leaves[: verity.blocks * DIGEST])
-        if next(verity.digests(levels[-1])).hex() != verity.root_hash:
+        root_digest = next(verity.digests(levels[-1]))
+        if root_digest.hex() != verity.root_hash:
             raise IntegrityError(
                 "the rebuilt root slot does not match the root hash in the delta",
                 "the old slot or the delta is corrupt",
@@ -100,14 +103,15 @@ class SlotWriter:
         progress(1.0)
 
     def _progress(self) -> float:
-        return sum(len(digests) for _, digests in self._written) / DIGEST / self._verity.start
+        written_blocks = sum(len(digests) for _, digests in self._written) / DIGEST
+        return written_blocks / self._verity.start
 
     def _copy(self) -> None:
         unsynced = 0
         for batch in _batches(filter(_is_long_copy, self._extents)):
             if self._stop.is_set():
                 return
-            self._write(batch, bytes)
+            self._write(batch, rebuild=bytes)  # never called: these extents are all copied
             unsynced += batch[-1].end - batch[0].first
             if unsynced >= MAX_UNSYNCED_BLOCKS:
                 self._target.sync()
@@ -124,9 +128,10 @@ class SlotWriter:
                 data = read_exactly(self._old, source * BLOCK, blocks * BLOCK)
                 old_digests = self._old_digests[source * DIGEST : (source + blocks) * DIGEST]
             parts.append(data)
-            digests += (
-                [old_digests] if len(old_digests) == blocks * DIGEST else self._verity.digests(data)
-            )
+            if len(old_digests) == blocks * DIGEST:
+                digests.append(old_digests)
+            else:
+                digests += self._verity.digests(data)
         self._target.write(batch[0].first * BLOCK, b"".join(parts))
         self._written.append((batch[0].first, b"".join(digests)))
 

@@ -19,6 +19,8 @@ Read = Callable[[int, int], bytes]
 
 _READ_BUFFER_SIZE = 128 << 10
 """Size of the read buffer for an old file, in bytes."""
+_LOOK_BEHIND = _READ_BUFFER_SIZE // 8
+"""Bytes before the requested offset that are buffered too, because a patch can seek backwards."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,22 +58,21 @@ def concatenated(ranges: Sequence[tuple[Read, int, int]]) -> Read:
     return read
 
 
-def buffered(file: int, first: int, size: int) -> Read:
-    """Return a buffered reader for the bytes of an open file from offset `first` to `size`."""
+def buffered(file: int, first: int, end: int) -> Read:
+    """Return a buffered reader for the bytes of an open file from offset `first` to `end`."""
     data = b""
-    start = 0
+    data_start = 0
 
     def read(at: int, length: int) -> bytes:
-        nonlocal data, start
+        nonlocal data, data_start
         at += first
-        if at < first or at + length > size:
+        if at < first or at + length > end:
             raise corrupt_delta("a patch reads outside the old data")
-        if not start <= at <= at + length <= start + len(data):
-            start = max(0, at - _READ_BUFFER_SIZE // 8)
-            data = read_exactly(
-                file, start, min(size - start, max(_READ_BUFFER_SIZE, at + length - start))
-            )
-        return data[at - start : at - start + length]
+        if not data_start <= at <= at + length <= data_start + len(data):
+            data_start = max(0, at - _LOOK_BEHIND)
+            wanted = max(_READ_BUFFER_SIZE, at + length - data_start)
+            data = read_exactly(file, data_start, min(end - data_start, wanted))
+        return data[at - data_start : at - data_start + length]
 
     return read
 

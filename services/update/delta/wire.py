@@ -41,10 +41,11 @@ _MAX_VARINT_SHIFT = 42
 
 def filters(stream: str) -> list[dict[str, int]]:
     """Return a stream's LZMA2 filter chain. The dictionary size bounds the decoder's memory."""
-    numbers = {"changes": (1, 2), "gaps": (1, 0), **dict.fromkeys(x86.KINDS, (0, 2))}
-    context, position_bits = numbers.get(stream, (3, 0))
+    # Pairs of LZMA's literal context bits and position bits. 2 position bits suit 4-byte fields.
+    tuning = {"changes": (1, 2), "gaps": (1, 0), **dict.fromkeys(x86.KINDS, (0, 2))}
+    context_bits, position_bits = tuning.get(stream, (3, 0))
     preset = 9 | lzma.PRESET_EXTREME
-    fields = {"lc": context, "lp": position_bits, "pb": position_bits}
+    fields = {"lc": context_bits, "lp": position_bits, "pb": position_bits}
     return [{"id": lzma.FILTER_LZMA2, "preset": preset, "dict_size": DICTIONARY, **fields}]
 
 
@@ -76,24 +77,25 @@ class Reader:
         os.close(self._file)
 
     def _read_header(self) -> tuple[dict[str, Any], list[int], int]:
-        start = os.pread(self._file, PREAMBLE.size, 0)
-        if len(start) < PREAMBLE.size or not start.startswith(MAGIC):
+        """Return the header, the length of each stream, and the offset of the first stream."""
+        preamble = os.pread(self._file, PREAMBLE.size, 0)
+        if len(preamble) < PREAMBLE.size or not preamble.startswith(MAGIC):
             raise corrupt_delta("bad magic number")
-        _, version, length = PREAMBLE.unpack(start)
+        _, version, header_length = PREAMBLE.unpack(preamble)
         if version != VERSION:
             raise UnsupportedError(
                 f"the delta has format {version}, but this system supports format {VERSION}"
             )
-        if length > _MAX_HEADER_SIZE:
+        if header_length > _MAX_HEADER_SIZE:
             raise corrupt_delta("the header is too long")
-        header = parse(os.pread(self._file, length, PREAMBLE.size), "the header")
-        lengths = header.get("streams")
-        if not isinstance(lengths, list) or len(lengths) != len(PARTS) * len(STREAMS):
+        header = parse(os.pread(self._file, header_length, PREAMBLE.size), "the header")
+        raw_lengths = header.get("streams")
+        if not isinstance(raw_lengths, list) or len(raw_lengths) != len(PARTS) * len(STREAMS):
             raise corrupt_delta("the header has an invalid list of streams")
-        found = [checked_int(value, "a stream's length") for value in lengths]
-        if PREAMBLE.size + length + sum(found) != os.fstat(self._file).st_size:
+        stream_lengths = [checked_int(value, "a stream's length") for value in raw_lengths]
+        if PREAMBLE.size + header_length + sum(stream_lengths) != os.fstat(self._file).st_size:
             raise corrupt_delta("the file size does not match the header")
-        return header, found, PREAMBLE.size + length
+        return header, stream_lengths, PREAMBLE.size + header_length
 
     def part(self, name: str) -> tuple[dict[str, Any], dict[str, Stream]]:
         """Return the plan and the patch streams of one part."""
@@ -136,13 +138,17 @@ class Stream:
         return self.take((len(self._data) - self._next) // width * width)
 
     def varints(self) -> Iterator[int]:
-        """Decode the rest of the stream as zigzag-encoded varints."""
+        """Decode the rest of the stream as zigzag-encoded varints.
+
+        Each byte holds 7 bits, the lowest first, and its top bit is set if another byte follows.
+        The resulting values 0, 1, 2, 3, ... stand for 0, -1, 1, -2, ...
+        """
         value = shift = 0
         while True:
             for byte in self.take(1) + self.take_buffered(1):
                 if byte < 128:
                     value |= byte << shift
-                    yield value >> 1 ^ -(value & 1)
+                    yield (value >> 1) ^ -(value & 1)
                     value = shift = 0
                 else:
                     value |= (byte & 127) << shift
@@ -180,12 +186,12 @@ class Stream:
 def parse(data: bytes, what: str) -> dict[str, Any]:
     """Parse a JSON object. `what` names it in errors."""
     try:
-        found = json.loads(data)
+        document = json.loads(data)
     except (ValueError, RecursionError) as error:
         raise corrupt_delta(f"{what} is not valid JSON") from error
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise corrupt_delta(f"{what} is not a JSON object")
-    return found
+    return document
 
 
 def checked_int(value: object, what: str, limit: int = 1 << 40) -> int:

@@ -30,12 +30,14 @@ def split(code: bytes, at: int) -> tuple[bytes, list[tuple[str, bytes]]]:
     """Split code at file offset `at` into address-free code and a list of (kind, address)."""
     addresses = []
 
-    def taken(match: re.Match[bytes]) -> bytes:
-        target = at + match.end() + int.from_bytes(match[2], "little")
-        addresses.append((_KIND[match[1][0]], (target & _MASK).to_bytes(WIDTH, "big")))
-        return match[1]
+    def strip_address(match: re.Match[bytes]) -> bytes:
+        opcode = match[1]
+        distance = int.from_bytes(match[2], "little")
+        target = at + match.end() + distance
+        addresses.append((_KIND[opcode[0]], (target & _MASK).to_bytes(WIDTH, "big")))
+        return opcode
 
-    return _WITH_ADDRESS.sub(taken, code), addresses
+    return _WITH_ADDRESS.sub(strip_address, code), addresses
 
 
 def join(stripped: bytes, at: int, count: int, addresses: Mapping[str, Iterator[int]]) -> bytes:
@@ -45,8 +47,10 @@ def join(stripped: bytes, at: int, count: int, addresses: Mapping[str, Iterator[
     done = 0
     for match in islice(_WITHOUT_ADDRESS.finditer(stripped), count):
         end = match.end()
-        at += WIDTH
-        distance = next(addresses[_KIND[match[0][0]]]) - at - end
+        at += WIDTH  # each reinserted address moves the rest of the code
+        opcode = match[0]
+        target = next(addresses[_KIND[opcode[0]]])
+        distance = target - at - end
         code += stripped[done:end]
         code += (distance & _MASK).to_bytes(WIDTH, "little")
         done = end

@@ -31,8 +31,8 @@ def sync_with_retries(
     """
     from services.lib.trust import TrustError
 
-    is_first = report.last_error(host) is None
-    pauses = iter(_PAUSES_S if is_first else ())
+    is_first_run = report.last_error(host) is None
+    pauses = iter(_PAUSES_S if is_first_run else ())
     deadline = time.monotonic() + _TIMEOUT_S
     host.path(f"{RUN}/adopted").unlink(missing_ok=True)
     while True:
@@ -45,6 +45,7 @@ def sync_with_retries(
             pause = next(pauses, None)
             if pause is None or not isinstance(error, TrustError) or time.monotonic() > deadline:
                 raise error from None
+            # For the journal, <4> marks a warning.
             print(f"<4>{error.message}; trying again in {pause} s", flush=True)
             sleep(pause)
     report.record_error(host, None)

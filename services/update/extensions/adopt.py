@@ -35,19 +35,23 @@ def adopt(inventory: ExtensionInventory, other: Version | None) -> Iterator[str]
         if name not in lists.load(host).enabled:
             lists.add(host, name, lists.ADOPTED)
         versions = _releases(_level(image), inventory, other)
-        _keep(store, image, name, [each for each in versions if not store.has(each, name)])
-        _replace(store, image, name, other if other in versions else None)
+        lacking = [version for version in versions if not store.has(version, name)]
+        _keep(store, image, name, lacking)
+        _replace(store, image, name, fallback=other if other in versions else None)
         yield f"adopted {image.path} as the extension {name} of {' and '.join(map(str, versions))}"
     if other is not None:
         store.link_fallbacks(inventory.managed, running, other)
 
 
 def _releases(level: int, inventory: ExtensionInventory, other: Version | None) -> list[Version]:
-    """Return the releases that load a build of a level, or else the first release of that level."""
-    found = [other] if other is not None and other.build == level else []
+    """Return the releases in the two slots that load a build with this SYSEXT_LEVEL.
+
+    If neither does, return the first release of that level: 400.0.0 for the level 400.
+    """
+    releases = [other] if other is not None and other.build == level else []
     if str(level) == inventory.system.get("SYSEXT_LEVEL"):
-        found.append(inventory.running)
-    return found or [Version(level, 0, 0)]
+        releases.append(inventory.running)
+    return releases or [Version(level, 0, 0)]
 
 
 def _keep(store: ExtensionStore, image: Image, name: str, versions: list[Version]) -> None:
@@ -56,6 +60,7 @@ def _keep(store: ExtensionStore, image: Image, name: str, versions: list[Version
     copy = image.path.is_symlink()
     for version in versions:
         store.put(source, version, name, copy=copy)
+        # Any further release takes the image from the store, without another copy.
         source = store.file(version, name)
         copy = False
         # The agent has no capabilities, and could not read the private file of another user.

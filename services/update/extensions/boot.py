@@ -32,13 +32,15 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
     other = _other_release(host, inventory.running)
     try:
         with store.locked():
-            inventory = ExtensionInventory.take(host)
+            inventory = ExtensionInventory.take(host)  # it may have changed before the lock
             store.note_selects(inventory.running)
-            for message in adopt(inventory, other) if inventory.copies else ():
-                print(message, file=sys.stderr)
-                (run / "adopted").touch()
+            if inventory.copies:
+                for message in adopt(inventory, other):
+                    print(message, file=sys.stderr)
+                    (run / "adopted").touch()
             store.retain_names(inventory.managed)
     except OSError as error:
+        # For the journal, <3> marks an error and <4> a warning.
         print(f"<3>the extensions cannot be rearranged: {error}", file=sys.stderr)
     for note in inventory.lists.notes:
         print(f"<4>{note}", file=sys.stderr)
@@ -50,9 +52,10 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
 
 
 def _lost(inventory: ExtensionInventory, previous: Version) -> Iterator[str]:
-    """Describe each of the owner's extensions that the update from `previous` has cost.
+    """Describe each of the owner's extensions that loaded under `previous` but not now.
 
-    If that release ignored extensions, an image that cannot be read may be its Docker Engine.
+    If `previous` did not select extensions, unreadable images are reported too, because one of them
+    may be its Docker Engine.
     """
     for loss in inventory.losses(os_release_of(previous, inventory.system), inventory.system):
         yield f"Extension {loss.image.path} does not load under this release: {loss.why}"
@@ -68,7 +71,8 @@ def _lost(inventory: ExtensionInventory, previous: Version) -> Iterator[str]:
 def _other_release(host: ExtensionHost, running: Version) -> Version | None:
     """Return the release in the other slot according to the history. /boot is not mounted yet."""
     with suppress(StrakeError):
-        for entry in status.load(host.path(str(status.STATE))).history[-1:]:
-            if running in (entry.version, entry.previous):
-                return entry.previous if entry.version == running else entry.version
+        if history := status.load(host.path(str(status.STATE))).history:
+            last = history[-1]
+            if running in (last.version, last.previous):
+                return last.previous if last.version == running else last.version
     return None

@@ -70,7 +70,7 @@ class ExtensionUpdate:
                 self._store.note(version, name, "absent")
 
     def hand_over(self, version: Version) -> None:
-        """See the function `hand_over`."""
+        """Let the release in the other slot find its extensions, before it is made bootable."""
         hand_over(self._extensions, version)
 
     def tidy(self, other: Version | None) -> None:
@@ -83,9 +83,14 @@ class ExtensionUpdate:
         with _logged("old extensions were not deleted"):
             store.retain_versions((running, other))
         for name in sorted(self._extensions.managed):
-            wanted = [] if store.has(running, name, "sha256") else [running]
-            wanted += [other] if other is not None and not store.has(other, name) else []
-            for version in (each for each in wanted if not store.has(each, name, "absent")):
+            wanted = []
+            if not store.has(running, name, "sha256"):  # only a downloaded build has this file
+                wanted.append(running)
+            if other is not None and not store.has(other, name):
+                wanted.append(other)
+            for version in wanted:
+                if store.has(version, name, "absent"):  # the release does not publish it
+                    continue
                 with _logged(f"the extension {name} of {version} was not downloaded"):
                     if name in self._fetcher.published(version):
                         self._fetcher.fetch(version, name)
@@ -139,8 +144,8 @@ def hand_over(inventory: ExtensionInventory, version: Version) -> None:
 def prepare_rollback(host: ExtensionHost, version: Version) -> list[str]:
     """Let the release in the other slot find its extensions, without the network.
 
-    Return a warning for each of the owner's extensions that it will not load. Only a build that one
-    command can provide stands in the way of a rollback.
+    Return a warning for each of the owner's extensions that it will not load. Only a missing
+    published build prevents the rollback, because one command can download that.
 
     Raises:
         UpdateHeldBackError: the release's build of an enabled extension is not on this machine.

@@ -54,7 +54,10 @@ class Image:
 
     @property
     def family(self) -> tuple[str, str]:
-        """The kind, and the name without a version. Builds for different releases share it."""
+        """The kind, and the name without a version. Builds for different releases share it.
+
+        For example, `tool_1`, `tool-v2` and `tool.3` all have the name `tool`.
+        """
         name = self.release.name if self.release and self.release.name else self.name
         return self.kind.name, re.sub(r"([_+]|[-.]v?\d).*", "", name)
 

@@ -56,7 +56,9 @@ def enable(
     name = lists.canonical(name)
     store = ExtensionStore(host)
     if name in lists.BUILT_IN - lists.published(host):
-        return Change(name, False, notes=(f"{name} is part of the OS, and needs no extension",))
+        return Change(
+            name, changed=False, notes=(f"{name} is part of the OS, and needs no extension",)
+        )
     notes = []
     fetched = 0
     replaced = False
@@ -87,7 +89,10 @@ def enable(
 
 
 def _lacks_modules(host: ExtensionHost, name: str) -> bool:
-    """Read the results of /usr/lib/strake/load-kernel-modules, which only some images have."""
+    """Return whether an extension has kernel modules, and some module was not loaded.
+
+    /usr/lib/strake/load-kernel-modules, which only some images have, records failures as files.
+    """
     if not host.path(f"/usr/lib/strake/kernel-modules/extension-{name}").exists():
         return False
     results = host.path("/run/strake/kernel-modules")
@@ -142,6 +147,7 @@ def sync(host: ExtensionHost, connect: Connect) -> None:
                 continue
             try:
                 fetcher = fetcher or Fetcher(store, *stack.enter_context(connect()))
+                # If another release's build is here, a missing one is an error instead.
                 if name not in fetcher.published(running) and not store.versions(name):
                     store.note(running, name, "absent")
                     continue
@@ -150,14 +156,16 @@ def sync(host: ExtensionHost, connect: Connect) -> None:
             except StrakeError as error:
                 errors.append((name, error))
     activate(host, replaced=replaced)
-    for name, failure in errors:
+    for name, failure in errors:  # a failed download does not matter if a local build has loaded
         if not host.is_loaded(name):
             raise failure
 
 
 def _refuse_own(inventory: ExtensionInventory, name: str, advice: str) -> None:
+    """Raise ExtensionError if one of the owner's images has this name and is no published build."""
     for image in inventory.own:
-        if image.kind is SYSEXT and image.name == name != copied_extension(inventory.host, image):
+        has_name = image.kind is SYSEXT and image.name == name
+        if has_name and copied_extension(inventory.host, image) != name:
             raise ExtensionError(f"{image.path} is not a published extension", advice)
 
 

@@ -45,20 +45,22 @@ def read_directory(directory: Path, image_name: str) -> ReleaseFile:
     That is the file with the image's name. Failing that, it is the only file that has the name
     without a `_VERSION` suffix or that allows any name.
     """
-    found = {
+    path_by_name = {
         path.name.removeprefix(_PREFIX): path
         for path in directory.glob(f"{_PREFIX}*")
         if path.is_file()
     }
-    base = re.split(r"[_+]", image_name)[0]
-    names = [name for name, path in found.items() if name == base or _allows_any_name(path)]
-    if image_name in found:
-        names = [image_name]
-    if len(names) != 1:
+    unversioned = re.split(r"[_+]", image_name)[0]
+    candidates = [
+        name for name, path in path_by_name.items() if name == unversioned or _allows_any_name(path)
+    ]
+    if image_name in path_by_name:
+        candidates = [image_name]
+    if len(candidates) != 1:
         return ReleaseFile()
-    path = found[names[0]]
+    path = path_by_name[candidates[0]]
     fields = assignments(path.read_text("utf-8", "replace"))
-    return ReleaseFile(names[0], fields, _allows_any_name(path))
+    return ReleaseFile(candidates[0], fields, _allows_any_name(path))
 
 
 def read_image(host: ExtensionHost, image: Path, image_name: str, kind: Kind) -> ReleaseFile:
@@ -80,8 +82,11 @@ def read_image(host: ExtensionHost, image: Path, image_name: str, kind: Kind) ->
 
 def may_mount(host: ExtensionHost) -> bool:
     """Return whether this process has the capability to mount file systems."""
-    found = re.search(r"^CapEff:\s*([0-9a-f]+)", host.text("/proc/self/status"), re.MULTILINE)
-    return found is not None and bool(int(found[1], 16) >> _CAP_SYS_ADMIN & 1)
+    match = re.search(r"^CapEff:\s*([0-9a-f]+)", host.text("/proc/self/status"), re.MULTILINE)
+    if match is None:
+        return False
+    capabilities = int(match[1], 16)
+    return bool(capabilities & (1 << _CAP_SYS_ADMIN))
 
 
 def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
@@ -90,14 +95,16 @@ def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
         read_at = partial(os.pread, file.fileno())
         for sector_size in (gpt.SECTOR, 4096):
             try:
-                partitions = gpt.TableCopy.read(read_at, 1, sector_size).partitions.values()
+                primary = gpt.TableCopy.read(read_at, sector=1, sector_size=sector_size)
             except gpt.GptError:
                 continue
             for type_, mounted_at in _PARTITIONS.items():
-                for partition in partitions:
-                    if partition.type == type_ and (kind is SYSEXT or not mounted_at):
+                # A confext has its release file in /etc, so not in a /usr partition.
+                can_hold_file = kind is SYSEXT or not mounted_at
+                for partition in primary.partitions.values():
+                    if partition.type == type_ and can_hold_file:
                         return partition.offset, mounted_at
-    return 0, ""
+    return 0, ""  # no such partition: the image is taken as a bare file system
 
 
 def _allows_any_name(path: Path) -> bool:

@@ -42,7 +42,9 @@ class Entry:
     @property
     def state(self) -> str:
         """The state in words."""
-        return "loaded" if self.loaded else "not loaded" if self.enabled else "disabled"
+        if self.loaded:
+            return "loaded"
+        return "not loaded" if self.enabled else "disabled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,7 @@ def read(host: ExtensionHost | None = None, *, scan: bool = False) -> Report:
     try:
         inventory = ExtensionInventory.take(host, scan=scan)
         names = lists.published(host) | inventory.managed | inventory.lists.enabled.keys()
-        overridden = {each.name for each in inventory.own if each.kind is SYSEXT}
+        overridden = {image.name for image in inventory.own if image.kind is SYSEXT}
         entries = [_published(inventory, name) for name in sorted(names - overridden)]
         entries += [_own(inventory, image) for image in inventory.own]
     except (StrakeError, OSError) as error:
@@ -112,6 +114,7 @@ def _published(inventory: ExtensionInventory, name: str) -> Entry:
     if name in lists.BUILT_IN - lists.published(host):
         return Entry(name, SYSEXT.name, "image", enabled=True, loaded=True)
     enabled = name in inventory.managed
+    # `is_loaded` is also true for an image with another file name, which counts only if enabled.
     loaded = host.is_loaded(name) and (enabled or name in host.merged())
     problem, hint = _why_not_loaded(inventory, name) if enabled and not loaded else (None, None)
     versions = tuple(map(str, store.versions(name)))
@@ -142,6 +145,7 @@ def _own(inventory: ExtensionInventory, image: Image) -> Entry:
     host = inventory.host
     kind = image.kind
     loaded = image.name in host.merged(kind)
+    # An empty directory only masks an image of the same name.
     is_mask = image.is_directory and not any(image.content.glob("*"))
     enabled = loaded or (host.merges_at_boot(kind) and not is_mask)
     problem = hint = None
@@ -157,4 +161,4 @@ def _own(inventory: ExtensionInventory, image: Image) -> Entry:
 def _has_loaded_sibling(inventory: ExtensionInventory, image: Image) -> bool:
     """Return whether the image is the build of a loaded extension for another release."""
     merged = inventory.host.merged(image.kind)
-    return any(each.name in merged and each.family == image.family for each in inventory.own)
+    return any(other.name in merged and other.family == image.family for other in inventory.own)

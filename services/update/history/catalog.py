@@ -38,7 +38,8 @@ class Catalog:
     def after(self, channel: trust.Channel) -> Catalog:
         """Return the catalog after a check. Releases that moved to the archive stay listed."""
         offered = {offer.version: rfc3339(offer.since) for offer in channel.offers}
-        withdrawn = {**self.withdrawn, **{each.version: each.why for each in channel.withdrawn}}
+        withdrawn = {**self.withdrawn, **{entry.version: entry.why for entry in channel.withdrawn}}
+        # A known release has moved to the archive if it is older than every offer.
         archived = {
             version: time
             for version, time in self.published.items()
@@ -93,7 +94,9 @@ def private_cache(cache: Path) -> Iterator[Path]:
 
 
 def within(seconds: float, look: Callable[[], _Result]) -> _Result:
-    """Return the result of `look`, or give up on it. A network that drops packets takes minutes.
+    """Return the result of `look`, or give up on it after `seconds`.
+
+    On a network that drops packets, `look` would take minutes to fail by itself.
 
     Raises:
         UnreachableError: the time is over. `look` runs on, so it must not hold a shared lock.

@@ -71,10 +71,10 @@ class Lists:
     def packages(self, version: Version) -> Mapping[str, Any]:
         """Return a release's packages by name. Raises StrakeError."""
         try:
-            found: Mapping[str, Any] = json.loads(self._text(version, PACKAGES))["packages"]
+            by_name: Mapping[str, Any] = json.loads(self._text(version, PACKAGES))["packages"]
         except (lzma.LZMAError, ValueError, KeyError, TypeError) as error:
             raise IntegrityError(f"the package list of {version} is not valid: {error}") from error
-        return found
+        return by_name
 
     def files(self, version: Version) -> Tree:
         """Return a release's files. Raises StrakeError."""
@@ -92,6 +92,7 @@ class Lists:
         self._save(version, FILES, lzma.compress(json.dumps(rows).encode(), preset=_PRESET))
 
     def _text(self, version: Version, suffix: str) -> bytes:
+        """Return a list's JSON. The cache is used if it is current, or if nothing is published."""
         packed = text = None
         if self.store is not None:
             with suppress(OSError, lzma.LZMAError):
@@ -104,8 +105,8 @@ class Lists:
                 raise
             return text
         is_packed = target.path.endswith(".xz")
-        cached = (packed if is_packed else text) or b""
-        if text is not None and hashlib.sha256(cached).hexdigest() == target.sha256:
+        cached_as_published = (packed if is_packed else text) or b""
+        if text is not None and hashlib.sha256(cached_as_published).hexdigest() == target.sha256:
             return text
         data = session.read(target)
         text = _unpack(data) if is_packed else data
@@ -113,13 +114,18 @@ class Lists:
         return text
 
     def _target(self, version: Version, suffix: str) -> tuple[trust.Session, trust.Target]:
+        """Find a release's published list. Raises NotOfferedError."""
         what = "package list" if suffix == PACKAGES else "file list"
         if self.session is None:
             raise NotOfferedError(f"the {what} of {version} is not on this machine")
         targets = self.session.files(self._channel_with(self.session, version), version)
         variant = variants.running()
-        own = suffix.replace(".", variant.suffixed("") + ".", 1)
-        for ending in (own, suffix, suffix.removesuffix(".xz")) if variant.is_x86 else (own,):
+        # This variant's list has the variant's suffix before `.json.xz`. An x86 machine falls back
+        # to the list without that suffix, and then to the uncompressed one.
+        endings = [suffix.replace(".", variant.suffixed("") + ".", 1)]
+        if variant.is_x86:
+            endings += [suffix, suffix.removesuffix(".xz")]
+        for ending in endings:
             for target in targets:
                 if target.path.endswith(ending):
                     return self.session, target

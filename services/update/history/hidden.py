@@ -1,4 +1,4 @@
-"""The changes of a release that the owner's files in /etc stand in front of.
+"""Find the files that a release changes, but that the owner's files in /etc hide.
 
 A file is *hidden* in two ways. /etc is an overlay, so a file that the owner edited, replaced or
 deleted covers the release's version; the first boot merges the two where it can. And a file in /etc
@@ -34,7 +34,7 @@ _UPPER = "state/etc/upper"
 
 @dataclass(frozen=True, slots=True)
 class Hidden:
-    """A file that a release changes, and the owner's file in front of it.
+    """A file that a release changes, and the owner's file that hides it.
 
     Attributes:
         how: `modified` or `deleted` if the two are the same path, else `overridden`.
@@ -47,20 +47,24 @@ class Hidden:
 
 def find(running: Tree, new: Tree, root: Path = Path("/")) -> Iterator[Hidden]:
     """Yield the files that `new` adds or changes, and that the machine at `root` hides."""
-    for path, file in sorted(new.items()):
-        if file == running.get(path) or file.kind == "dir":
+    for path, shipped in sorted(new.items()):
+        if shipped == running.get(path) or shipped.kind == "dir":
             continue
         if path.startswith("/etc/"):
             if path in _ALWAYS_MERGED or path.startswith(f"{ca_store.STORE}/"):
                 continue
             local = _local(root, path, running)
-            if local != running.get(path) and not _same_content(local, file):
+            if local != running.get(path) and not _same_content(local, shipped):
                 yield Hidden(path, path, "modified" if local else "deleted")
         elif (name := path.removeprefix("/usr/lib/")).startswith(_OVERRIDDEN):
-            own = f"/etc/{name}"
-            local = _local(root, own, running)
-            if local and local != running.get(own) and not _leads_to(local, file, path):
-                yield Hidden(path, own, "overridden")
+            override_path = f"/etc/{name}"
+            local = _local(root, override_path, running)
+            if (
+                local
+                and local != running.get(override_path)
+                and not _leads_to(local, shipped, path)
+            ):
+                yield Hidden(path, override_path, "overridden")
 
 
 def read(path: Path) -> File | None:
@@ -71,10 +75,10 @@ def read(path: Path) -> File | None:
         return None
     if stat.S_ISLNK(status.st_mode):
         return File("link", os.readlink(path))
-    owner = stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
+    mode_and_owner = stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
     if stat.S_ISREG(status.st_mode):
-        return File("file", files.sha256(path), *owner)
-    return File("dir" if stat.S_ISDIR(status.st_mode) else "device", "", *owner)
+        return File("file", files.sha256(path), *mode_and_owner)
+    return File("dir" if stat.S_ISDIR(status.st_mode) else "device", "", *mode_and_owner)
 
 
 def _local(root: Path, path: str, running: Tree) -> File | None:
@@ -91,7 +95,7 @@ def _same_content(local: File | None, shipped: File) -> bool:
 
 
 def _leads_to(local: File, shipped: File, path: str) -> bool:
-    """Return whether an override gives the release's content, as the links of `enable` do."""
+    """Return whether an override gives the release's content, as `systemctl enable` links do."""
     if local.kind == "link" and shipped.kind == "link":
         return os.path.basename(local.content) == os.path.basename(shipped.content)
     return _same_content(local, shipped) or (local.kind == "link" and local.content == path)

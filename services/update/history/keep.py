@@ -1,7 +1,7 @@
 """What the agent saves before it changes the disk: /etc, and the release in the inactive slot.
 
-History never stands in the way of an update. If something cannot be saved, the update goes on and
-says so, and kept releases give way to a download that needs their space.
+History never prevents an update. If something cannot be saved, the update goes on and says so. Kept
+releases are deleted if a download needs their space.
 """
 
 from __future__ import annotations
@@ -107,8 +107,9 @@ class Keeper:
         self, session: trust.Session, channel: str, staged: Version | None, flavor: str
     ) -> None:
         """Download what is published about the running and the staged release, for use offline."""
-        for version, of in ((self.machine.version, self.machine.flavor), (staged, flavor)):
-            variant = variants.of(architectures.running(), of)
+        releases = ((self.machine.version, self.machine.flavor), (staged, flavor))
+        for version, release_flavor in releases:
+            variant = variants.of(architectures.running(), release_flavor)
             with suppress(StrakeError, OSError):
                 if version is not None and variant in variants.ALL:
                     vulnerabilities.fetch(self.store, session, channel, version, variant.name)
@@ -124,31 +125,35 @@ class Keeper:
             self.store.kernel.unlink(missing_ok=True)
             local = inventory.take(self.machine, self.store)
             inactive = inventory.inactive_release(self.machine)
-            places = (Place.SLOT,) if inactive and self._has_run(inactive.entry) else ()
-            earlier = [each for each in local if each.place in (*places, Place.KEPT)]
-            earlier.sort(key=lambda each: bool(each.problem))
-            wanted = {each.version for each in earlier[: self.limit]}
-            wanted |= {each.version for each in local if each.place is Place.STAGED}
+            counted_places = [Place.KEPT]
+            if inactive and self._has_run(inactive.entry):
+                counted_places.append(Place.SLOT)
+            earlier = [release for release in local if release.place in counted_places]
+            earlier.sort(key=lambda release: bool(release.problem))  # unusable ones last
+            wanted = {release.version for release in earlier[: self.limit]}
+            wanted |= {release.version for release in local if release.place is Place.STAGED}
             for version in set(self.store.versions()) - wanted:
                 self.store.delete(version)
-            self.make_room(0, self.floor())
-            contents.prune(self.store, [each.version for each in local], self.machine.version)
-            vulnerabilities.prune(self.store, [each.version for each in local])
+            self.make_room(size=0, floor=self.floor())
+            contents.prune(self.store, [release.version for release in local], self.machine.version)
+            vulnerabilities.prune(self.store, [release.version for release in local])
         except (StrakeError, OSError) as error:
             print(f"old releases were not deleted: {error}", flush=True)
 
     def floor(self) -> int:
         """Return the number of bytes that kept releases leave free."""
-        share = int(self.store.space()[1] * _FREE_SHARE)
+        _, total = self.store.space()
+        share = int(total * _FREE_SHARE)
         return max(RESERVED_BYTES, min(share, _MAX_FREE_BYTES))
 
     def make_room(self, size: int, floor: int, needed: Collection[Version] = ()) -> bool:
         """Delete kept releases, oldest first, until `size` bytes fit. Return whether they do."""
         spare = [version for version in self.store.versions() if version not in needed]
-        while self.store.space()[0] < size + floor:
+        while self._free_bytes() < size + floor:
             if not spare:
                 return False
-            self.store.delete(version := spare.pop())
+            version = spare.pop()
+            self.store.delete(version)
             self._note(f"the kept release {version} was deleted", "its space is needed")
         return True
 
@@ -156,17 +161,22 @@ class Keeper:
         """Free `missing` bytes for a download, if the kept releases take that many."""
         if sum(map(self.store.size, self.store.versions())) < missing:
             return False
-        return self.make_room(self.store.space()[0] + missing, 0)
+        return self.make_room(self._free_bytes() + missing, floor=0)
+
+    def _free_bytes(self) -> int:
+        free, _ = self.store.space()
+        return free
 
     def _has_run(self, entry: slots.Entry) -> bool:
-        """Return whether a release ran and was healthy. One that was only staged is no history."""
+        """Return whether a release ran and was healthy, and was not only staged."""
         history = self._state.history
-        known = {each.previous for each in history}
-        known |= {each.version for each in history if each.result is Result.GOOD}
+        ran = {update.previous for update in history}
+        ran |= {update.version for update in history if update.result is Result.GOOD}
         for version in self.store.versions():
             with suppress(StrakeError):
-                known |= {version, self.store.record(version).base}
-        return entry.tries_left is None or entry.version in known
+                ran |= {version, self.store.record(version).base}
+        is_marked_good = entry.tries_left is None
+        return is_marked_good or entry.version in ran
 
     def _note(self, what: str, why: object) -> None:
         cause = why.strerror if isinstance(why, OSError) else why
@@ -216,7 +226,8 @@ class _Writer:
     def _next_order(self) -> int:
         store = self._keeper.store
         with suppress(IndexError, StrakeError):
-            return store.record(store.versions()[0]).order + 1
+            last_kept = store.versions()[0]
+            return store.record(last_kept).order + 1
         return 0
 
     def _root(self, inactive: InactiveRelease) -> Part:
@@ -235,26 +246,31 @@ class _Writer:
             return self._part(name, target, base, target.chunks())
 
     def _part(self, name: str, target: View, base: View, chunks: Iterable[bytes]) -> Part:
-        content = hashlib.sha256()
-        stored = hashlib.sha256()
+        content_hash = hashlib.sha256()
+        delta_hash = hashlib.sha256()
 
         def hashed() -> Iterator[bytes]:
             for chunk in chunks:
-                content.update(chunk)
+                content_hash.update(chunk)
                 yield chunk
 
         with (self._draft / f"{name}.delta").open("wb") as file:
             synced = 0
             for piece in reverse_delta.encode(target, base, hashed()):
                 self._require_room(len(piece))
-                stored.update(piece)
+                delta_hash.update(piece)
                 file.write(piece)
                 file.flush()
                 if file.tell() - synced >= _SYNC_BYTES:
                     synced = file.tell()
                     os.fdatasync(file.fileno())
             os.fsync(file.fileno())
-        return Part(content.hexdigest(), target.size, stored.hexdigest(), base is not EMPTY)
+        return Part(
+            content_hash.hexdigest(),
+            target.size,
+            delta_hash.hexdigest(),
+            has_base=base is not EMPTY,
+        )
 
     def _require_room(self, size: int) -> None:
         if not self._keeper.make_room(size, self._floor, self._needed):

@@ -54,6 +54,7 @@ class KeptRelease:
         self._host = host
         slot = machine.device(machine.running_slot)
         kernel = machine.image(machine.running.partition)
+        # The slots in which the chain may end, by root hash: the device, its size and the UKI.
         ends = {machine.running.root_hash: (slot, machine.running.end, kernel)}
         if use_inactive and (other := inventory.inactive_release(machine)):
             ends[other.verity.root_hash] = (other.slot, other.verity.end, other.kernel)

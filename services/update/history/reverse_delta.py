@@ -1,7 +1,7 @@
 """Encode a file against a similar one, the *base*, and rebuild it. Neither is held in memory.
 
-Blocks that the base has are referred to. The others are compressed in segments, each against the
-blocks of the base that resemble it.
+Blocks that the base has are referred to. The others are compressed in segments, each against its
+*prefix*: the blocks of the base that resemble it.
 
     segments   zstd frames
     index      JSON, compressed with zlib
@@ -40,7 +40,11 @@ _SCRATCH = 1 << 30
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The content of a file, as a list of blocks in an open file and in a scratch file."""
+    """The content of a file, as a list of blocks in an open file and in a scratch file.
+
+    `sources` has the location of each block: 7 is block 7 of `file`, and `_SCRATCH + 7` is block 7
+    of `scratch`. Those two are file descriptors.
+    """
 
     size: int
     sources: Sequence[int]
@@ -51,7 +55,7 @@ class View:
     def of(cls, file: IO[bytes], size: int | None = None) -> View:
         """Return a view of an open file, or of the first `size` bytes of a partition."""
         size = os.fstat(file.fileno()).st_size if size is None else size
-        return cls(size, range(_count(size)), file.fileno())
+        return cls(size, range(_block_count(size)), file.fileno())
 
     def blocks(self, numbers: Iterable[int]) -> bytes:
         """Read blocks. The last block of the file is padded with zeros."""
@@ -115,20 +119,20 @@ def decode(
         IntegrityError, IndexError: the delta was made against another base.
     """
     index = _read_index(delta)
-    sources = array("i", [_NOWHERE]) * _count(index["size"])
+    sources = array("i", [_NOWHERE]) * _block_count(index["size"])
     for at, first, count in index["copies"]:
         for step in range(count):
             sources[at + step] = base.sources[first + step]
     reserve(sources.count(_NOWHERE) * BLOCK)
-    following = _SCRATCH + scratch.seek(0, io.SEEK_END) // BLOCK
+    next_scratch_block = _SCRATCH + scratch.seek(0, io.SEEK_END) // BLOCK
     delta.seek(0)
     for done, (length, ranges, prefix) in enumerate(index["segments"], 1):
         numbers = list(_numbers(ranges))
-        known = base.blocks(_numbers(prefix))
-        scratch.write(zstd.decompress(delta.read(length), known, len(numbers) * BLOCK))
+        prefix_data = base.blocks(_numbers(prefix))
+        scratch.write(zstd.decompress(delta.read(length), prefix_data, len(numbers) * BLOCK))
         for number in numbers:
-            sources[number] = following
-            following += 1
+            sources[number] = next_scratch_block
+            next_scratch_block += 1
         if done % _SEGMENTS_PER_SYNC == 0:
             os.fdatasync(scratch.fileno())
     scratch.flush()
@@ -163,15 +167,19 @@ def _index_unused(base: View, sources: Iterable[int]) -> SimilarBlocks:
     return similar
 
 
-def _prefix(similar: SimilarBlocks, data: bytes, limit: int) -> list[int]:
+def _prefix(similar: SimilarBlocks, data: bytes, base_blocks: int) -> list[int]:
     """Choose the blocks of the base to compress a segment against: matches, then neighbours."""
-    found = [number for block in _split([data]) for number in similar.find(block)]
-    near = (number + step for step in (0, 1, -1, 2, -2) for number in found)
-    chosen = list(dict.fromkeys(number for number in near if 0 <= number < limit))
+    matches = [number for block in _split([data]) for number in similar.find(block)]
+    with_neighbours = (number + step for step in (0, 1, -1, 2, -2) for number in matches)
+    chosen = list(dict.fromkeys(number for number in with_neighbours if 0 <= number < base_blocks))
     return sorted(chosen[:_MAX_PREFIX_BLOCKS])
 
 
 def _copies(sources: Iterable[int]) -> Iterator[tuple[int, int, int]]:
+    """Yield (position, first source, count) for each run of consecutive sources.
+
+    The sources 7, 8, `_NOWHERE`, 3 give (0, 7, 2) and (3, 3, 1).
+    """
     start = first = count = 0
     for at, source in enumerate(sources):
         if count and source == first + count:
@@ -181,7 +189,7 @@ def _copies(sources: Iterable[int]) -> Iterator[tuple[int, int, int]]:
             yield start, first, count
         start = at
         first = source
-        count = int(source != _NOWHERE)
+        count = 0 if source == _NOWHERE else 1
     if count:
         yield start, first, count
 
@@ -199,5 +207,6 @@ def _numbers(ranges: Iterable[Sequence[int]]) -> Iterator[int]:
     return (number for first, count in ranges for number in range(first, first + count))
 
 
-def _count(size: int) -> int:
+def _block_count(size: int) -> int:
+    """Return the number of blocks that `size` bytes take, rounded up."""
     return -(-size // BLOCK)

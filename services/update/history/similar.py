@@ -16,7 +16,11 @@ _FEATURE = re.compile(rb"\x8b(.{8})", re.DOTALL)
 _TEXT_FEATURE = re.compile(rb"y(.{8})", re.DOTALL)
 _MAX_FEATURES = 16
 _BITS = 20
-"""A table entry has the block number in this many bits, and the rest of the hash in the others."""
+"""This many low bits of a feature's hash select a table entry.
+
+The entry has the block number plus 1 in its low bits, and the hash's high bits above them. An
+unused entry is 0.
+"""
 _MASK = (1 << _BITS) - 1
 _MAX_MATCHES = 3
 
@@ -31,18 +35,20 @@ class SimilarBlocks:
         """Index a block. Blocks beyond the first 4 GiB are ignored."""
         if number < _MASK:
             for feature in _features(block):
-                self._table[feature & _MASK] = feature & ~_MASK | number + 1
+                self._table[feature & _MASK] = (feature & ~_MASK) | (number + 1)
 
     def find(self, block: bytes) -> list[int]:
         """Return the blocks that share the most features with `block`."""
         entries = ((self._table[feature & _MASK], feature) for feature in _features(block))
         votes = Counter(
-            (entry & _MASK) - 1 for entry, feature in entries if entry and entry ^ feature <= _MASK
+            (entry & _MASK) - 1
+            for entry, feature in entries
+            if entry and (entry ^ feature) <= _MASK  # it is used, and the high bits are equal
         )
         return [number for number, _ in votes.most_common(_MAX_MATCHES)]
 
 
 def _features(block: bytes) -> list[int]:
     """Return the smallest hashes, so that similar blocks make the same selection."""
-    found = {*_FEATURE.findall(block), *_TEXT_FEATURE.findall(block)}
-    return sorted(map(crc32, found))[:_MAX_FEATURES]
+    features = {*_FEATURE.findall(block), *_TEXT_FEATURE.findall(block)}
+    return sorted(map(crc32, features))[:_MAX_FEATURES]

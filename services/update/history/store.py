@@ -27,7 +27,9 @@ from services.lib.trust.file_names import is_file_name
 from services.update.errors import IntegrityError
 
 STORE = Path("/var/lib/strake/update/history")
-ROOT, KERNEL, EXTENSION = "root", "kernel", "extension-"
+ROOT = "root"
+KERNEL = "kernel"
+EXTENSION = "extension-"
 """The names of the parts. That of an extension continues with the extension's name."""
 
 _FORMAT = 1
@@ -103,14 +105,16 @@ class HistoryStore:
 
     def versions(self) -> list[Version]:
         """Return the kept releases, last kept first. Those with a damaged record come last."""
-        found = {}
+        order_by_version = {}
         for path in self._releases.glob("*.*.*"):
             with suppress(VersionError):
                 version = parse_version(path.name)
-                found[version] = -1
+                order_by_version[version] = -1
                 with suppress(UnusableReleaseError):
-                    found[version] = self.record(version).order
-        return sorted(found, key=lambda version: (found[version], version), reverse=True)
+                    order_by_version[version] = self.record(version).order
+        return sorted(
+            order_by_version, key=lambda version: (order_by_version[version], version), reverse=True
+        )
 
     def record(self, version: Version) -> Record:
         """Read the record of a kept release. Raises UnusableReleaseError."""
@@ -123,22 +127,24 @@ class HistoryStore:
             raise UnusableReleaseError(f"{path} is damaged, or has a newer format") from error
 
     def chain(self, version: Version, live: Collection[str]) -> list[Record]:
-        """Return the records from a release to the last one before a root hash in `live`.
+        """Return the record of a release, that of its base, and so on, until a base is in a slot.
+
+        `live` has the root hashes of the releases in the slots.
 
         Raises:
             UnusableReleaseError: a record is damaged, or a base is gone.
         """
         kept = self.versions()
-        found = [self.record(version)]
-        while (last := found[-1]).base_root_hash not in live:
+        records = [self.record(version)]
+        while (last := records[-1]).base_root_hash not in live:
             base = self.record(last.base) if last.base in kept else None
-            if base is None or base.root_hash != last.base_root_hash or base in found:
+            if base is None or base.root_hash != last.base_root_hash or base in records:
                 raise UnusableReleaseError(
                     f"it is stored as a delta against {last.base}, which is no longer on this"
                     " machine"
                 )
-            found.append(base)
-        return found
+            records.append(base)
+        return records
 
     def size(self, version: Version) -> int:
         """Return the number of bytes that a kept release takes, or 0 if it is not kept."""
@@ -165,7 +171,8 @@ class HistoryStore:
     def draft(self) -> Iterator[Path]:
         """Yield an empty directory for a release's deltas. It is deleted unless it is committed."""
         self.discard_unfinished()
-        (draft := self._releases / _UNFINISHED).mkdir(parents=True)
+        draft = self._releases / _UNFINISHED
+        draft.mkdir(parents=True)
         try:
             yield draft
         finally:

@@ -42,9 +42,9 @@ def _published(session: trust.Session, channel: str, name: str) -> Iterator[trus
     """Yield a list's targets. After a change of channel, only another channel has the release."""
     if not session.supplement(channel, VULNERABILITIES):
         return
-    for each in dict.fromkeys((channel, *session.channel_names())):
+    for candidate in dict.fromkeys((channel, *session.channel_names())):
         with suppress(trust.TestKeyError):
-            if target := session.supplement(each, VULNERABILITIES).get(name):
+            if target := session.supplement(candidate, VULNERABILITIES).get(name):
                 yield target
 
 
@@ -57,11 +57,11 @@ def stored(store: HistoryStore, version: Version, flavor: str) -> bytes | None:
 
 def versions(store: HistoryStore) -> dict[Path, Version]:
     """Return the release of each stored list."""
-    found = {}
+    version_by_path = {}
     for path in (store.top / VULNERABILITIES).glob("*.xz"):
         with suppress(VersionError):
-            found[path] = parse_version(path.name.partition("-")[0])
-    return found
+            version_by_path[path] = parse_version(path.name.partition("-")[0])
+    return version_by_path
 
 
 def prune(store: HistoryStore, local: Collection[Version]) -> None:

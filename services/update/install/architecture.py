@@ -36,10 +36,11 @@ def choose_built(
         if choice.offer is not None:
             require_built(choice.offer, architecture)
         return choice
-    built = [each for each in channel.offers if architecture.name in each.architecture_names]
-    # A minimum version stays, even without a build: it must hold the later releases back.
-    kept = {version for each in built for version in (each.version, each.barrier)}
-    offers = tuple(each for each in channel.offers if each.version in kept)
+    built = [offer for offer in channel.offers if architecture.name in offer.architecture_names]
+    # A barrier (a release that must be installed first) stays in the list even without a build,
+    # because it must hold the later releases back.
+    kept_versions = {version for offer in built for version in (offer.version, offer.barrier)}
+    offers = tuple(offer for offer in channel.offers if offer.version in kept_versions)
     choice = choose(replace(channel, offers=offers), criteria)
     if choice.offer is not None and choice.offer not in built:
         return ReleaseChoice(None, f"{choice.why}, but that has no build for {architecture}")
@@ -47,6 +48,6 @@ def choose_built(
     if newest is None or newest in built or newest.version <= criteria.running:
         return choice
     lacking = f"{newest.version} has no build for {architecture}"
-    if not any(each.version > criteria.running for each in built):
+    if not any(offer.version > criteria.running for offer in built):
         return ReleaseChoice(None, f"{lacking}: waiting for a release that has one")
     return replace(choice, why=f"{choice.why} ({lacking})")

@@ -137,18 +137,18 @@ class Downloader:
         """The delta from the running release to the new release, if one was published."""
         if self._machine.active_release is None:
             return None
-        found = self._session.differences(self._channel, self._offer.version)
+        deltas = self._session.differences(self._channel, self._offer.version)
         wanted = self._machine.running.root_hash, self._variant
-        return next((entry for entry in found if (entry.root_hash, entry.variant) == wanted), None)
+        return next((entry for entry in deltas if (entry.root_hash, entry.variant) == wanted), None)
 
     def _rebuild_uki_from_delta(self) -> bool:
         """Download the delta and rebuild the UKI from it. Return whether that succeeded."""
-        found = self.published_delta
+        published = self.published_delta
         old = self._machine.active_release
-        if found is None or old is None:
+        if published is None or old is None:
             return False
         path = self._work / _DELTA
-        self._fetch(found.target, path)
+        self._fetch(published.target, path)
         try:
             with self.uki_path.open("w+b") as image:
                 delta.write_uki(path, old, image)

@@ -51,7 +51,12 @@ def _required_volumes(crypttab: Path) -> list[str]:
         lines = crypttab.read_text(errors="replace").splitlines()
     except FileNotFoundError:
         return []
-    rows = (line.split() for line in lines if not line.lstrip().startswith("#"))
-    return [
-        row[0] for row in rows if row and not {"noauto", "nofail"} & {*"".join(row[3:4]).split(",")}
-    ]
+    names = []
+    for line in lines:
+        fields = line.split()  # name, device, key file, options
+        if not fields or fields[0].startswith("#"):
+            continue
+        options = fields[3].split(",") if len(fields) > 3 else []
+        if "noauto" not in options and "nofail" not in options:
+            names.append(fields[0])
+    return names

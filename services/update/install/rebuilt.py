@@ -17,6 +17,7 @@ from services.update.install.request import UpdateRequest
 from services.update.machine.disk import BootDisk
 
 Missing = Callable[[Offer], NotReproducedError | None]
+"""Returns what an offer still waits for, or None if it may be installed."""
 
 
 def missing(
@@ -24,22 +25,27 @@ def missing(
 ) -> NotReproducedError | None:
     """Return what a release still waits for, or None if this machine may install it.
 
-    A release that has run here and is still in the inactive slot needs no statements, so that
-    nothing stands in the way of a rollback.
+    A release that has run here and is still in the inactive slot needs no rebuilders, so that a
+    rollback is always possible.
 
     Raises:
         StrakeError: the policy is invalid, or the repository cannot be read.
     """
     if not session.source.rebuilder_policy.applies:
         return None
-    own = flavor_of(offer, request.settings.flavor or machine.flavor)
+    flavor_offer = flavor_of(offer, request.settings.flavor or machine.flavor)
     if request.state.has_run(offer.version):
         image = machine.image(machine.read_disk_state().inactive.partition)
-        if image is not None and files.sha256(image) == own.uki.sha256:
+        if image is not None and files.sha256(image) == flavor_offer.uki.sha256:
             return None
     extensions = published_extensions(session, request.channel, offer.version).values()
     try:
-        rebuilds.require(session, request.channel, offer.version, [own.slot, own.uki, *extensions])
+        rebuilds.require(
+            session,
+            request.channel,
+            offer.version,
+            [flavor_offer.slot, flavor_offer.uki, *extensions],
+        )
     except NotReproducedError as error:
         return error
     return None
@@ -58,8 +64,11 @@ def choose_reproduced(
     if awaited is None:
         return choice, None
     blocked: NotReproducedError | None = awaited
-    while blocked and not (criteria.requested or criteria.pin or criteria.grant):
-        older = tuple(each for each in channel.offers if each.version < blocked.version)
+    follows_channel = not (criteria.requested or criteria.pin or criteria.grant)
+    while blocked and follows_channel:
+        older = tuple(
+            candidate for candidate in channel.offers if candidate.version < blocked.version
+        )
         channel = replace(channel, offers=older)
         offer = choose_built(channel, criteria).offer
         blocked = lacks(offer) if offer else None
