@@ -79,21 +79,26 @@ def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
     """
     # The recorded ruleset also has the tables of other programs, such as podman. A chain counts as
     # the owner's if both its name and its table's name occur in the owner's rule files.
-    own = _words_of_rule_files(root)
+    own_words = _words_of_rule_files(root)
     for table, body in re.findall(_TABLE, _text(root / _LOADED)):
         # Packets enter through the chains that have a hook, so the limit must not cut those off.
         hooked_first = sorted(re.findall(_CHAIN, body), key=lambda chain: " hook " not in chain[1])
+        _family, table_name = table.split()
         for name, rules in hooked_first[:_MAX_CHAINS]:
-            if {table.split()[1], name} <= own and re.search(_HAS_RULE, rules):
+            is_owners = table_name in own_words and name in own_words
+            if is_owners and re.search(_HAS_RULE, rules):
                 yield "nftables.service", "of nftables.service", f"{table} {name}"
     for family in _iptables_families(root):
         unit = f"{family}tables-restore.service"
         # In rules-save, each table begins with a line such as `*filter`, and a rule such as `-A
         # INPUT -j DROP` names its chain.
-        for section in re.split(r"(?m)^\*", _text(root / f"var/lib/{family}tables/rules-save"))[1:]:
+        saved_rules = _text(root / f"var/lib/{family}tables/rules-save")
+        _preamble, *sections = re.split(r"(?m)^\*", saved_rules)
+        for section in sections:
             chains = dict.fromkeys(re.findall(r"(?m)^[^#\n]*?-A (\S+)", section))
             for name in list(chains)[:_MAX_CHAINS]:
-                yield unit, f"of {unit}", f"{family} {section.split()[0]} {name}"
+                table_name = section.split()[0]
+                yield unit, f"of {unit}", f"{family} {table_name} {name}"
     if os.path.lexists(root / _HIDES_USER_DATA):
         yield "fleet-hide-user-data.service", "for the user data", "inet fleet-user-data metadata"
     uses_nftables = _text(root / _PODMAN / "firewall-driver") == "nftables"

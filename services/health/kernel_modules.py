@@ -7,7 +7,7 @@ Each image or extension with such modules lists them in /usr/lib/strake/kernel-m
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from services.lib.machine.problems import Problem
@@ -27,10 +27,16 @@ def missing(root: Path) -> Iterator[Problem]:
     untrusted: list[str] = []
     fingerprint = ""
     for path in sorted((root / _LISTS).glob("*")):
+        # The lines are `kernel RELEASE`, `key ...`, `certificate SHA256`, and for each module
+        # `module NAME NAME_IN_SYSFS`.
         rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]
         fields = {key: value for key, _, value in rows}
         modules = (value.partition(" ") for key, _, value in rows if key == "module")
-        names = [n for n, _, own in modules if not (root / f"sys/module/{own}/initstate").exists()]
+        names = [
+            name
+            for name, _, name_in_sysfs in modules
+            if not (root / f"sys/module/{name_in_sysfs}/initstate").exists()
+        ]
         if not names:
             continue
         if fields.get("kernel") != (root / "proc/sys/kernel/osrelease").read_text().strip():
@@ -71,17 +77,18 @@ def _failed(root: Path, names: list[str]) -> Iterator[Problem]:
 
 
 def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
-    """Debian's kernel takes keys from `db`, and machine owner keys only with Secure Boot on."""
+    """Return why the kernel lacks the vendor's key, and a hint.
+
+    Debian's kernel takes keys from `db`, and machine owner keys only with Secure Boot on.
+    """
     uefi = firmware.Firmware(root)
     if uefi.state == "unsupported":
         return (
             "the kernel takes the vendor's key from UEFI Secure Boot, which this firmware lacks",
             "boot with UEFI firmware that has Secure Boot; then see: sudo strakectl secure-boot",
         )
-    in_db, is_owner_key = (
-        any(hashlib.sha256(each).hexdigest() == fingerprint for each in database.certificates)
-        for database in (uefi.db, uefi.owner_keys)
-    )
+    in_db = _has_certificate(uefi.db.certificates, fingerprint)
+    is_owner_key = _has_certificate(uefi.owner_keys.certificates, fingerprint)
     if is_owner_key and not in_db and uefi.state != "on":
         return (
             "the vendor's key is a machine owner key, which counts only with Secure Boot on",
@@ -97,6 +104,10 @@ def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
         f"the vendor's key is neither in the firmware's db nor a machine owner key{state}",
         _ENROL,
     )
+
+
+def _has_certificate(certificates: Iterable[bytes], fingerprint: str) -> bool:
+    return any(hashlib.sha256(der).hexdigest() == fingerprint for der in certificates)
 
 
 def _cannot_load(names: list[str]) -> str:

@@ -24,20 +24,25 @@ _RULE = "=" * 80
 def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     """Print the notices."""
     options = _parser().parse_args(arguments)
-    found = installed(root)
-    texts = [] if options.list and not options.names else list(_common_licences(root))
-    chosen = _named([*found, *texts], options.names) if options.names else [*found, *texts]
+    own_notices = installed(root)
+    licences = [] if options.list and not options.names else list(_common_licences(root))
+    chosen = (
+        _named([*own_notices, *licences], options.names)
+        if options.names
+        else [*own_notices, *licences]
+    )
     if options.json:
-        rows = [dataclasses.asdict(each) for each in chosen]
-        for row in rows if options.list else ():
-            del row["text"]
+        rows = [dataclasses.asdict(notice) for notice in chosen]
+        if options.list:
+            for row in rows:
+                del row["text"]
         print(json.dumps(rows, indent=1))
     elif options.list:
-        table = [(each.name, each.version, _remark(each)) for each in chosen]
+        table = [(notice.name, notice.version, _remark(notice)) for notice in chosen]
         print(format_table([("NAME", "VERSION", "NOTE"), *table]))
     else:
-        for each in chosen:
-            print(_render(each))
+        for notice in chosen:
+            print(_render(notice))
     return 0
 
 
@@ -48,21 +53,21 @@ def installed(root: Path) -> list[Notice]:
         NoticesError: there are none, or an archive is damaged.
     """
     directory = root / notices.DIRECTORY
-    found: dict[tuple[str, str, bool], Notice] = {}
+    merged: dict[tuple[str, str, bool], Notice] = {}
     for path in sorted(directory.glob(f"*{notices.SUFFIX}")):
         for new in notices.unpack(path.read_bytes(), str(path)):
             key = new.name, new.version, bool(new.linked_into)
-            old = found.get(key, new)
+            old = merged.get(key, new)
             users = tuple(sorted({*old.linked_into, *new.linked_into}))
-            found[key] = dataclasses.replace(old, text=old.text or new.text, linked_into=users)
+            merged[key] = dataclasses.replace(old, text=old.text or new.text, linked_into=users)
     added = [
         Notice(path.relative_to(directory).parts[0], "", path.read_text("utf-8", "replace"))
         for path in sorted(directory.glob("*/**/*"))
         if path.is_file()
     ]
-    if not found and not added:
+    if not merged and not added:
         raise NoticesError(f"there are no notices in {directory}")
-    return sorted([*found.values(), *added])
+    return sorted([*merged.values(), *added])
 
 
 def _common_licences(root: Path) -> Iterator[Notice]:
@@ -71,37 +76,40 @@ def _common_licences(root: Path) -> Iterator[Notice]:
             yield Notice(path.name, "", path.read_text("utf-8", "replace"))
 
 
-def _named(found: Sequence[Notice], names: Sequence[str]) -> list[Notice]:
+def _named(available: Sequence[Notice], names: Sequence[str]) -> list[Notice]:
     """Return the notices with these names or source names, and those of the code linked in."""
 
-    def keys(each: Notice) -> set[str]:
-        return {each.name, each.source.partition(" ")[0], *each.linked_into} - {""}
+    def keys(notice: Notice) -> set[str]:
+        return {notice.name, notice.source.partition(" ")[0], *notice.linked_into} - {""}
 
-    known = {key for each in found for key in keys(each)}
+    known = {key for notice in available for key in keys(notice)}
     for name in names:
         if name not in known:
-            close = "".join(f"try {each}, or " for each in get_close_matches(name, known, 1))
+            similar = get_close_matches(name, known, n=1)
+            suggestion = f"try {similar[0]}, or " if similar else ""
             raise NoticesError(
                 f"there is no notice for {printable(name)}",
-                f"{close}list the names",
+                f"{suggestion}list the names",
                 command="strakectl licences --list",
             )
-    chosen = (each for each in found if keys(each).intersection(names))
-    return sorted(chosen, key=lambda each: bool(each.linked_into))
+    chosen = (notice for notice in available if keys(notice).intersection(names))
+    return sorted(chosen, key=lambda notice: bool(notice.linked_into))
 
 
-def _remark(each: Notice) -> str:
-    words = [f"linked into {', '.join(each.linked_into)}"] if each.linked_into else []
-    return "; ".join(words if each.text else [*words, "notice not available"])
+def _remark(notice: Notice) -> str:
+    words = [f"linked into {', '.join(notice.linked_into)}"] if notice.linked_into else []
+    if not notice.text:
+        words.append("notice not available")
+    return "; ".join(words)
 
 
-def _render(each: Notice) -> str:
-    header = [f"{each.name} {each.version}".strip()]
-    if each.source:
-        header.append(f"Debian source package: {each.source}")
-    if each.linked_into:
-        header.append(f"Linked into: {', '.join(each.linked_into)}")
-    body = (each.text or _UNAVAILABLE).strip("\n").expandtabs().splitlines()
+def _render(notice: Notice) -> str:
+    header = [f"{notice.name} {notice.version}".strip()]
+    if notice.source:
+        header.append(f"Debian source package: {notice.source}")
+    if notice.linked_into:
+        header.append(f"Linked into: {', '.join(notice.linked_into)}")
+    body = (notice.text or _UNAVAILABLE).strip("\n").expandtabs().splitlines()
     return "\n".join(map(printable, [_RULE, *header, _RULE, *body, ""]))
 
 

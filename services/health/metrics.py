@@ -36,21 +36,21 @@ def render(
         "flavor": snapshot.flavor,
         "channel": settings.effective_channel(state),
     }
-    kinds = Counter((each.kind, each.severity, each.subject) for each in found)
+    counts = Counter((problem.kind, problem.severity, problem.subject) for problem in found)
     families: dict[str, tuple[str, float | Samples]] = {
         "info": ("The running release.", [(release, 1)]),
         "problems": (
             "The number of problems that `strakectl health` lists.",
             [
-                ({"severity": severity}, sum(each.severity == severity for each in found))
+                ({"severity": severity}, sum(problem.severity == severity for problem in found))
                 for severity in ("critical", "warning")
             ],
         ),
         "problem": (
             "A problem that `strakectl health` lists.",
             [
-                (dict(zip(("kind", "severity", "subject"), key, strict=True)), count)
-                for key, count in kinds.items()
+                ({"kind": kind, "severity": severity, "subject": subject}, count)
+                for (kind, severity, subject), count in counts.items()
             ],
         ),
         "reboot_pending": ("Whether a reboot is needed.", snapshot.reboot.pending),
@@ -67,7 +67,7 @@ def render(
         ),
         "update_rolled_back": (
             "Whether the last update failed to boot, and was rolled back.",
-            any(each.kind == "update-rolled-back" for each in found),
+            any(problem.kind == "update-rolled-back" for problem in found),
         ),
         "filesystem_avail_bytes": (
             "The free space for containers and users.",
@@ -91,12 +91,14 @@ def respond(request: BinaryIO, content: Callable[[], str]) -> bytes:
     words = request.readline(_MAX_LINE_BYTES).split()
     if not words:
         return b""
+    # This reads the headers, up to the empty line that ends them.
     is_complete = any(not request.readline(_MAX_LINE_BYTES).strip() for _ in range(_MAX_HEADERS))
+    method = words[0]  # The request line is like `GET /metrics HTTP/1.1`.
     extra = ""
     if len(words) != 3 or not words[2].startswith(b"HTTP/1.") or not is_complete:
         status = "400 Bad Request"
         text = "This port speaks HTTP/1.1, without TLS.\n"
-    elif words[0] not in (b"GET", b"HEAD"):
+    elif method not in (b"GET", b"HEAD"):
         status = "405 Method Not Allowed"
         text = "Use GET.\n"
         extra = "Allow: GET, HEAD\r\n"
@@ -111,7 +113,7 @@ def respond(request: BinaryIO, content: Callable[[], str]) -> bytes:
         f"HTTP/1.1 {status}\r\nContent-Type: {_CONTENT_TYPE}\r\nContent-Length: {len(body)}\r\n"
         f"{extra}Connection: close\r\n\r\n"
     )
-    return header.encode() + (b"" if words[0] == b"HEAD" else body)
+    return header.encode() + (b"" if method == b"HEAD" else body)
 
 
 def _samples(value: float | Samples) -> Iterable[tuple[str, Mapping[str, str], float]]:

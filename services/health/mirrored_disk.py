@@ -16,13 +16,16 @@ def problems(root: Path, array: str, width: int, progress: str) -> Iterator[Prob
     members = [member for member in mirrored_disk.member_states(array, root) if member.is_working]
     by_role = {member.role: member for member in members}
     names = mirrored_disk.disk_names(root)
-    whole = " and ".join(f"/dev/{member.disk}" for member in members if member.is_in_sync)
+    intact_disks = " and ".join(f"/dev/{member.disk}" for member in members if member.is_in_sync)
     for role in range(width):
         subject = f"disk {role + 1}"
         if (member := by_role.get(role)) is None:
-            known = f", which was {names[role]}" if role in names else ""
-            message = f"the mirrored system disk has lost {subject} of {width}{known}"
-            hint = f"keep {whole}, attach a new disk, and run: sudo strakectl disk mirror DEVICE"
+            former_name = f", which was {names[role]}" if role in names else ""
+            message = f"the mirrored system disk has lost {subject} of {width}{former_name}"
+            hint = (
+                f"keep {intact_disks}, attach a new disk, and run:"
+                " sudo strakectl disk mirror DEVICE"
+            )
             yield Problem(KIND, message, hint, "critical", subject)
         elif not member.is_in_sync:
             message = f"/dev/{member.disk} of the mirrored system disk is being rebuilt{progress}"

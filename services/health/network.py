@@ -8,6 +8,7 @@ an interface that it fails to set up. This module reports those, and runs the ch
 from __future__ import annotations
 
 import pwd
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -29,7 +30,7 @@ def is_needed(root: Path) -> bool:
     if bonds.names(root):
         return True
     return _has_started(root) and any(
-        _is_owners(root, path) or path.suffix == ".netdev" or not path.stat().st_mode & 0o004
+        _is_owners(root, path) or path.suffix == ".netdev" or not path.stat().st_mode & stat.S_IROTH
         for path in _files(root)
     )
 
@@ -93,9 +94,9 @@ def _files(root: Path) -> list[Path]:
 def _is_readable(path: Path) -> bool:
     """Return whether networkd's user may read a file, going by its mode, owner and group."""
     status = path.stat()
-    if status.st_mode & 0o004:
+    if status.st_mode & stat.S_IROTH:
         return True
     user = pwd.getpwnam(_USER)
     if status.st_uid == user.pw_uid:
-        return bool(status.st_mode & 0o400)
-    return status.st_gid == user.pw_gid and bool(status.st_mode & 0o040)
+        return bool(status.st_mode & stat.S_IRUSR)
+    return status.st_gid == user.pw_gid and bool(status.st_mode & stat.S_IRGRP)

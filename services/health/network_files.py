@@ -56,7 +56,8 @@ def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]
             continue
         for interface in interfaces.get(path, ()):
             # A larger MTU is no problem: networkd raises it for the interface's VLANs.
-            if (mtu := int((interface / "mtu").read_text())) < int(wanted):
+            mtu = int((interface / "mtu").read_text())
+            if mtu < int(wanted):
                 message = f"{interface.name} has the MTU {mtu}, but {path} sets {wanted}"
                 hint = f"check its maximum and its parent's MTU: networkctl status {interface.name}"
                 yield Problem(_KIND, message, hint, "warning", interface.name)
@@ -85,7 +86,9 @@ def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterat
         if not (is_ignored and path.startswith(f"/{DIRECTORY}/") and line.isdecimal()):
             continue
         with suppress(FileNotFoundError):
-            if (root / path[1:]).stat().st_mtime <= int(entry["__REALTIME_TIMESTAMP"]) / 1e6:
+            changed_at = (root / path.removeprefix("/")).stat().st_mtime
+            logged_at = int(entry["__REALTIME_TIMESTAMP"]) / 1e6
+            if changed_at <= logged_at:
                 lines.setdefault(path, set()).add(int(line))
     for path, numbers in sorted(lines.items()):
         listed = ", ".join(map(str, sorted(numbers)))

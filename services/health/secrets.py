@@ -30,7 +30,12 @@ _PATTERNS = (
     r"()\b(?:[cbdefghijklnrtuv]{8}-){7}[cbdefghijklnrtuv]{8}\b",
     r"()\beyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*",
 )
-"""The first group of each stays. The last ones are password hashes, recovery keys and JWTs."""
+"""The patterns of secrets. Each begins with a group for the text that stays, which may be empty.
+
+In order: private keys, data URLs, systemd's credentials, variables with telling names, user names
+that sshd rejects, discovery tokens, HTTP credentials, settings and flags with telling names,
+variables on a command line, password hashes, recovery keys, and JWTs.
+"""
 _COMMAND_LINE = r"(?i)(command line(?::| parameters) \"?|/proc/cmdline <==\n)(.*)"
 _ARGUMENT = r"""([\w.-]+)=(?:"[^"]*"|\S)+|"[^"]*\""""
 _PLAIN_ARGUMENTS = (
@@ -54,8 +59,10 @@ def stored(root: Path) -> Iterator[str]:
     """Yield the keys and credentials that the machine keeps as text."""
     paths = [path for pattern in _STORED for path in root.glob(pattern)]
     with suppress(OSError, UnicodeError):
+        # A line of crypttab is `NAME DEVICE [KEY_FILE [OPTIONS]]`.
         lines = mounts.table((root / "etc/crypttab").read_text())
-        paths += [root / words[2][1:] for words in lines if words[2:] and words[2].startswith("/")]
+        key_files = [words[2] for words in lines if len(words) > 2]
+        paths += [root / file.removeprefix("/") for file in key_files if file.startswith("/")]
     for path in paths:
         with suppress(OSError, UnicodeError):
             if path.is_file() and path.stat().st_size <= _MAX_BYTES:
@@ -89,8 +96,10 @@ def without_quotations(message: str) -> str:
         return message
     kept = message[: start + quotation.start()]
     head, _, ending = message.rpartition(": ")
-    if ending not in map(os.strerror, errno.errorcode):
+    ends_with_error_text = ending in map(os.strerror, errno.errorcode)
+    if not ends_with_error_text:
         return f"{kept.rstrip()} {HIDDEN}"
+    # If the colon before the error's text was all that looked like a quotation, nothing is hidden.
     return message if head == kept else f"{kept.rstrip()} {HIDDEN}: {ending}"
 
 
@@ -98,11 +107,15 @@ def _hide_arguments(line: re.Match[str]) -> str:
     def hide(argument: re.Match[str]) -> str:
         if re.fullmatch(rf"(?:{_PLAIN_ARGUMENTS})=.*|[\w.-]+=(?:-?\d\d?|on|off)", argument[0]):
             return argument[0]
-        return f"{argument[1]}={HIDDEN}" if argument[1] else HIDDEN
+        name = argument[1]
+        return f"{name}={HIDDEN}" if name else HIDDEN
 
-    return line[1] + re.sub(_ARGUMENT, hide, line[2])
+    label: str = line[1]
+    arguments = line[2]
+    return label + re.sub(_ARGUMENT, hide, arguments)
 
 
 def _hide(match: re.Match[str]) -> str:
-    is_quoted = match[0][len(match[1]) :].startswith('"')
-    return match[1] + (f'"{HIDDEN}"' if is_quoted else HIDDEN)
+    kept: str = match[1]
+    secret = match[0].removeprefix(kept)
+    return kept + (f'"{HIDDEN}"' if secret.startswith('"') else HIDDEN)

@@ -75,7 +75,9 @@ class ServiceManager:
                 self._failure = error
                 raise
             # The columns are UNIT, LOAD, ACTIVE, SUB and DESCRIPTION.
-            self._listed = {row[0]: ListedUnit(*row[2:4]) for row in rows if len(row) > 3}
+            self._listed = {
+                row[0]: ListedUnit(active=row[2], sub=row[3]) for row in rows if len(row) > 3
+            }
         return self._listed
 
     def active_units(self) -> frozenset[str]:

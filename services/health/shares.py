@@ -20,12 +20,12 @@ _MAX_SHARES = 64
 
 def unreachable(root: Path) -> Iterator[Problem]:
     """Ask all servers at once, each from a process that can be killed if it hangs."""
+    # A share may be mounted several times. The reversed order lets its first mount win.
     shares = {
         mount.device: mount for mount in reversed(mounts.mounted(root)) if mount.type in _TYPES
     }
-    probes = {
-        mount.path: _probe(f"{root}{mount.path}") for mount in [*shares.values()][-_MAX_SHARES:]
-    }
+    checked = list(shares.values())[-_MAX_SHARES:]
+    probes = {mount.path: _probe(f"{root}{mount.path}") for mount in checked}
     deadline = time.monotonic() + TIMEOUT_S
     try:
         for path, probe in probes.items():
@@ -33,6 +33,7 @@ def unreachable(root: Path) -> Iterator[Problem]:
                 _, errors = probe.communicate(timeout=max(deadline - time.monotonic(), 0.1))
                 if not any(failure in errors for failure in _FAILURES):
                     continue
+            # The probe has timed out, or has failed in a way that points at the server.
             message = f"the server of the network share {path} does not respond"
             hint = f"check the server, or detach the share: sudo umount -fl {shlex.quote(path)}"
             yield Problem("share-unreachable", message, hint, "critical", path)

@@ -36,7 +36,8 @@ def collect(root: Path) -> Iterator[Problem]:
         yield Problem("ssh-settings", "only an alias is masked, so SSH is still on", hint)
     done = proc.run(_TEST, check=False, timeout=2 * system.TIMEOUT_S)
     if not done.returncode:
-        if not all(map(os.path.isfile, re.findall(r"(?mi)^revokedkeys (/.*)", done.text))):
+        revocation_lists = re.findall(r"(?mi)^revokedkeys (/.*)", done.text)
+        if not all(map(os.path.isfile, revocation_lists)):
             message = "the file of RevokedKeys does not exist, so sshd refuses every key"
             yield Problem("ssh-settings", message, "create it; it may be empty", "critical")
         keys = [key for key in re.findall(r"(?mi)^hostkey (.*)", done.text) if os.path.exists(key)]
@@ -47,19 +48,23 @@ def collect(root: Path) -> Iterator[Problem]:
         return
     place = ""
     for line in done.stderr.decode(errors="replace").splitlines():
-        if found := re.match(r"(/\S+?):? line (\d+): (?!Deprecated|Unsupported option)", line):
-            place = f" in line {found[2]} of {found[1]}"
+        if match := re.match(r"(/\S+?):? line (\d+): (?!Deprecated|Unsupported option)", line):
+            file, number = match.groups()
+            place = f" in line {number} of {file}"
             break
     message = f"sshd rejects its settings{place}, so nobody can log in with SSH once it restarts"
     yield Problem("ssh-settings", message, "correct them, and test: sudo sshd -G", "critical")
 
 
 def _is_unusable(key: Path | str) -> bool:
+    """Return whether a host key is empty, or is root's and open to others, which sshd refuses."""
     status = os.stat(key)
-    return status.st_size == 0 or (status.st_uid == 0 and bool(status.st_mode & 0o077))
+    is_open_to_others = bool(status.st_mode & 0o077)
+    return status.st_size == 0 or (status.st_uid == 0 and is_open_to_others)
 
 
 def _is_alias_masked(root: Path) -> bool:
+    """Return whether units named `sshd` are masked, but none of the real ones, named `ssh`."""
     units = root / "etc/systemd/system"
     masked = {path.stem for path in units.glob("ssh*.s*") if path.is_char_device()}
     return masked == {"sshd"}

@@ -105,18 +105,24 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
         # The boot sector has, from offset 11: the bytes per sector, the sectors per cluster, the
         # reserved sectors and the number of FATs. From offset 32, it has the number of sectors, the
         # sectors per FAT, and the position of FSInfo. FSInfo has the number of free clusters.
-        sector, per_cluster, reserved, tables = struct.unpack_from("<HBHB", header, 11)
-        sectors, per_table, info = struct.unpack_from("<II8xH", header, 32)
-        signature, free = struct.unpack_from("<4sI", header, info * sector + 484)
+        sector_bytes, per_cluster, reserved, tables = struct.unpack_from("<HBHB", header, 11)
+        sectors, per_table, info_sector = struct.unpack_from("<II8xH", header, 32)
+        signature, free_clusters = struct.unpack_from(
+            "<4sI", header, info_sector * sector_bytes + 484
+        )
     except struct.error:
         return None
     if signature != b"rrAa" or not per_cluster:
         return None
-    size = sector * per_cluster
+    cluster_bytes = sector_bytes * per_cluster
     clusters = (sectors - reserved - tables * per_table) // per_cluster
-    if free > clusters:
+    if free_clusters > clusters:
         return None  # 0xFFFFFFFF means that the number is unknown.
-    return os.statvfs_result((size, size, clusters, free, free, 0, 0, 0, 0, 255))
+    # The fields are two block sizes, the total, free and available blocks, three counts of inodes,
+    # the flags, and the longest name.
+    return os.statvfs_result(
+        (cluster_bytes, cluster_bytes, clusters, free_clusters, free_clusters, 0, 0, 0, 0, 255)
+    )
 
 
 def judge(path: str, usage: os.statvfs_result) -> Problem | None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import re
 import socket
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -85,8 +86,10 @@ def _compare(root: Path) -> Iterator[Problem]:
             owners[key] = setting
     for key, setting in owners.items():
         is_optional = setting.name.startswith("-") or any(char in key for char in "*?[")
-        if not is_optional and (found := _why_not_in_force(root, key, setting, last[key])):
-            reason, hint = found
+        if is_optional:
+            continue
+        if explanation := _why_not_in_force(root, key, setting, last[key]):
+            reason, hint = explanation
             message = f"{setting.name} of {setting.file} is not in force: {reason}"
             yield Problem(KIND, message, hint, "warning", setting.name)
 
@@ -106,7 +109,7 @@ def _why_not_in_force(
     if not path.exists():
         return _why_missing(root, key, setting.value)
     try:
-        is_write_only = not path.stat().st_mode & 0o400
+        is_write_only = not path.stat().st_mode & stat.S_IRUSR
         present = None if is_write_only else path.read_text(errors="replace")
     except OSError:
         if os.geteuid():
@@ -117,7 +120,8 @@ def _why_not_in_force(
     if not last.is_owners:
         return f"{last.file} comes later, and sets it too", "rename your file so that it sorts last"
     words = present.split()
-    is_public = path.stat().st_mode & 0o004 and all(word.lstrip("-").isdigit() for word in words)
+    is_numeric = all(word.lstrip("-").isdigit() for word in words)
+    is_public = path.stat().st_mode & stat.S_IROTH and is_numeric
     reason = f"the kernel has {' '.join(words) if is_public and words else 'another value'}"
     return reason, "apply it, and see any error: sudo sysctl --system"
 
@@ -161,7 +165,8 @@ def _number(word: str) -> int | str:
     with suppress(OSError, ValueError):
         return int.from_bytes(socket.inet_pton(socket.AF_INET6, word))
     try:
-        return int(word, 8 if re.fullmatch("0[0-7]+", word) else 0)
+        base = 8 if re.fullmatch("0[0-7]+", word) else 0  # With 0, a prefix such as 0x decides.
+        return int(word, base)
     except ValueError:
         return word
 
@@ -186,7 +191,9 @@ def _settings(root: Path) -> Iterator[_Setting]:
     by_name = {}
     for directory in _DIRECTORIES:
         place = root / directory / "sysctl.d"
-        for name in os.listdir(place) if place.is_dir() else ():
+        if not place.is_dir():
+            continue
+        for name in os.listdir(place):
             if name.endswith(".conf") and not name.startswith("."):
                 by_name[name] = place / name
     files = [path for _, path in sorted(by_name.items()) if path.is_file()]

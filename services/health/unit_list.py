@@ -20,11 +20,13 @@ _requests: list[tuple[int, int]] = []
 def request() -> None:
     """Start systemctl, and return at once."""
     output, pipe = os.pipe()
+    # The child's standard output goes into the pipe, and its standard error to /dev/null.
     actions = [(os.POSIX_SPAWN_DUP2, pipe, 1), (os.POSIX_SPAWN_OPEN, 2, os.devnull, os.O_WRONLY, 0)]
     try:
         argv = ("/usr/bin/systemctl", *WORDS)
         env = {"LC_ALL": "C.UTF-8"}
-        _requests.append((os.posix_spawn(argv[0], argv, env, file_actions=actions), output))
+        pid = os.posix_spawn(argv[0], argv, env, file_actions=actions)
+        _requests.append((pid, output))
     except OSError:
         os.close(output)
     finally:
@@ -45,9 +47,10 @@ def take(timeout_s: float) -> str | None:
     chunks: list[bytes] = []
     with open(descriptor, "rb", buffering=0) as output:
         while select.select([output], [], [], timeout_s)[0]:
-            if not (chunk := output.read(1 << 16)):
-                has_failed = os.waitpid(pid, 0)[1]
-                return None if has_failed else b"".join(chunks).decode(errors="replace")
+            chunk = output.read(1 << 16)
+            if not chunk:
+                _, wait_status = os.waitpid(pid, 0)
+                return None if wait_status != 0 else b"".join(chunks).decode(errors="replace")
             chunks.append(chunk)
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
