@@ -46,21 +46,21 @@ class Notice:
 
 def pack(notices: Iterable[Notice]) -> bytes:
     """Return the archive of the notices. It depends on nothing else."""
-    members: dict[str, str] = {}
+    member_by_text: dict[str, str] = {}
     rows = []
-    for each in sorted(notices):
-        member = members.setdefault(each.text, f"{each.name}_{each.version}.txt")
+    for notice in sorted(notices):
+        member = member_by_text.setdefault(notice.text, f"{notice.name}_{notice.version}.txt")
         rows.append(
             {
-                "name": each.name,
-                "version": each.version,
-                "source": each.source,
-                "linked_into": each.linked_into,
-                "file": member if each.text else "",
+                "name": notice.name,
+                "version": notice.version,
+                "source": notice.source,
+                "linked_into": notice.linked_into,
+                "file": member if notice.text else "",
             }
         )
     files = {_INDEX: json.dumps({"version": 1, "components": rows}, indent=0) + "\n"}
-    files |= {member: text for text, member in members.items() if text}
+    files |= {member: text for text, member in member_by_text.items() if text}
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as tar:
         for name, text in files.items():

@@ -84,7 +84,7 @@ def policy(required: int, files: Mapping[str, str]) -> RebuilderPolicy:
         RebuilderPolicyError: a file is invalid, two files share a key, or there are too few.
     """
     owners: dict[bytes, str] = {}
-    found = []
+    rebuilders = []
     for file, text in sorted(files.items()):
         keys = parse_keys(text, f"{DIRECTORY}/{file}")
         for key in keys:
@@ -93,10 +93,10 @@ def policy(required: int, files: Mapping[str, str]) -> RebuilderPolicy:
                     f"{owners[key]} and {file} in {DIRECTORY} hold the same key",
                     "remove one of them: a key counts once",
                 )
-        found.append(Rebuilder(file.removesuffix(".pem").removesuffix(".pub"), keys))
-    if len(found) < required:
-        raise too_few(required, len(found))
-    return RebuilderPolicy(required, tuple(found))
+        rebuilders.append(Rebuilder(file.removesuffix(".pem").removesuffix(".pub"), keys))
+    if len(rebuilders) < required:
+        raise too_few(required, len(rebuilders))
+    return RebuilderPolicy(required, tuple(rebuilders))
 
 
 def too_few(required: int, files: int) -> RebuilderPolicyError:
@@ -108,9 +108,9 @@ def too_few(required: int, files: int) -> RebuilderPolicyError:
 
 
 def parse_keys(text: str, where: str) -> tuple[bytes, ...]:
-    """Return the keys in a PEM file, in DER.
+    """Return the keys in a PEM file, in DER. Raises RebuilderPolicyError.
 
-    Each has only one form. Raises RebuilderPolicyError.
+    Only one encoding of a key is accepted, so equal keys have equal bytes.
     """
     if "PRIVATE KEY-----" in text:
         raise RebuilderPolicyError(f"{where} holds a private key", f"use the public key; {_EXPORT}")
@@ -118,9 +118,9 @@ def parse_keys(text: str, where: str) -> tuple[bytes, ...]:
     if not blocks or len(blocks) != text.count("-----BEGIN"):
         raise RebuilderPolicyError(f"{where} is not a public key in PEM", f"replace it; {_EXPORT}")
     try:
-        keys = [binascii.a2b_base64("".join(each.split()), strict_mode=True) for each in blocks]
+        keys = [binascii.a2b_base64("".join(block.split()), strict_mode=True) for block in blocks]
     except ValueError:
-        keys = [b""]
+        keys = [b""]  # It fails the check below.
     if not all(map(_is_p256, keys)):
         raise RebuilderPolicyError(
             f"{where} is damaged, or is not an ECDSA P-256 key", f"replace it; {_EXPORT}"
@@ -132,7 +132,8 @@ def is_meant(text: str) -> bool:
     """Return whether an unknown key or a malformed line seems to be meant as `KEY`."""
     name = re.split(r"[=:]", text.upper(), maxsplit=1)[0].strip()
     return bool(
-        re.search("REBUIL|REPRODUC", name) or difflib.get_close_matches(name, [KEY], 1, 0.85)
+        re.search("REBUIL|REPRODUC", name)
+        or difflib.get_close_matches(name, [KEY], n=1, cutoff=0.85)
     )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-_PLACES = (("proc/cmdline", "strake.version="), ("usr/lib/os-release", "VERSION_ID="))
+_ARGUMENT = "strake.version="
+_PLACES = (("proc/cmdline", _ARGUMENT), ("usr/lib/os-release", "VERSION_ID="))
 
 
 def running(root: Path = Path("/")) -> str:
@@ -21,7 +22,7 @@ def running(root: Path = Path("/")) -> str:
 
 def booted_version(command_line: str) -> str:
     """Return the version on a kernel command line, which the signed UKI sets, or ""."""
-    return _last_value(command_line, _PLACES[0][1])
+    return _last_value(command_line, _ARGUMENT)
 
 
 def _last_value(text: str, key: str) -> str:

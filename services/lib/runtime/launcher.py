@@ -40,6 +40,7 @@ GENERATED = "services/lib/runtime/generated"
 _ROOT = __file__.rsplit("/", 4)[0]
 _STANDARD_LIBRARY = os.path.dirname(os.__file__)
 _UNCHECKED_HASH = MAGIC_NUMBER + (1).to_bytes(4, "little")
+"""The start of a .pyc file that need not be compared with its source (PEP 552)."""
 _PYC_HEADER_BYTES = 16
 _KNOWN_BEFORE_RUNNING = frozenset({"__class__", "__file__", "__name__", "__path__", "__spec__"})
 _ALLOCATIONS_PER_COLLECTION = 200_000
@@ -96,13 +97,14 @@ class _Loader(SourceFileLoader):
         is_ours = package == "services" and not self.name.endswith("_pb2")
         # `collections.abc` has no file. It exists only once its package has run.
         if is_ours or (package in sys.stdlib_module_names and package != "collections"):
-            module.__class__ = _UnusedModule
+            module.__class__ = _UnusedModule  # `run` executes it at its first use.
         else:
             super().exec_module(module)
 
     def run(self, module: ModuleType) -> None:
         """Run an `_UnusedModule`. Other threads wait, and after a failure the next use retries."""
         package = sys.modules.get(self.name.rpartition(".")[0])
+        # As in a normal import, the package runs before its module.
         if type(package) is _UnusedModule and not (self._is_running or self._is_self_contained()):
             _run(package)
         with self._lock:
@@ -122,7 +124,10 @@ class _Loader(SourceFileLoader):
 
 
 class _UnusedModule(ModuleType):
-    """Unlike the modules of importlib's `LazyLoader`, it does not run when imported again."""
+    """A module that runs when one of its names is first used.
+
+    Unlike the modules of importlib's `LazyLoader`, it does not run when imported again.
+    """
 
     def __getattribute__(self, name: str) -> object:
         if name not in _KNOWN_BEFORE_RUNNING:

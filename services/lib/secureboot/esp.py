@@ -20,6 +20,8 @@ Chain = Literal["shim", "direct", "other"]
 
 _LOADER_VERSION = re.compile(rb"#### LoaderInfo: systemd-boot ([!-~]+) ####")
 _ON_TRIAL = re.compile(r"\+(\d+-\d+|0*[1-9]\d*)\.efi$", re.I)
+"""A boot counter at the end of a UKI's name: `+LEFT-DONE.efi`, or `+LEFT.efi` with tries left."""
+_SBAT_VERSION_FIELD = 3
 
 
 class Esp(NamedTuple):
@@ -90,7 +92,8 @@ def is_on_trial(uki: Path) -> bool:
 
 def shim_version(program: bytes) -> str:
     """Return the version of Debian's shim, or an empty string for any other program."""
-    return "".join(sbat.rows(io.BytesIO(program)).get("shim.debian", [])[3:4])
+    row = sbat.rows(io.BytesIO(program)).get("shim.debian", [])
+    return row[_SBAT_VERSION_FIELD] if len(row) > _SBAT_VERSION_FIELD else ""
 
 
 def loader_version(program: bytes) -> str:

@@ -74,9 +74,9 @@ class Firmware(NamedTuple):
         if by_shim:
             allowed.append(self.owner_keys)
             forbidden.append(self._mirrored("MokListXRT"))
-        return any(signed.is_listed(program, each) for each in allowed) and not any(
-            signed.is_listed(program, each) for each in forbidden
-        )
+        if not any(signed.is_listed(program, database) for database in allowed):
+            return False
+        return not any(signed.is_listed(program, database) for database in forbidden)
 
     def read(self, name: str, vendor: str) -> bytes:
         """Return the value of a variable, which is empty if there is none."""
@@ -104,7 +104,7 @@ class Firmware(NamedTuple):
             variable.write(_STORED + value)  # it must be a single write
 
     def _mirrored(self, name: str) -> Database:
-        """The shim continues a long list in NAME1, NAME2 and so on."""
+        """Read a list of the shim, which continues a long one in NAME1, NAME2 and so on."""
         parts = [self.read(name, SHIM)]
         while parts[-1]:
             parts.append(self.read(f"{name}{len(parts)}", SHIM))

@@ -29,6 +29,9 @@ STATE: Final = "STATE"
 RECORD: Final = "state/tpm-change.json"
 ALLOW: Final = "sudo strakectl encryption allow-change"
 
+_CREDENTIAL_IV_SIZE_AT = 24
+_CREDENTIAL_IV_AT = 32
+
 
 class ConsentError(StrakeError):
     """A change would lock an encrypted volume, and the owner has not allowed it."""
@@ -48,7 +51,7 @@ class Binding(NamedTuple):
 
     def with_pcr(self, has_it: bool) -> Binding:
         """Return the same binding, with or without PCR 7."""
-        others = [each for each in self.pcrs if each != PCR]
+        others = [pcr for pcr in self.pcrs if pcr != PCR]
         return self._replace(pcrs=tuple(sorted([*others, PCR] if has_it else others)))
 
 
@@ -68,18 +71,20 @@ class Consent(NamedTuple):
 def devices(root: Path) -> dict[str, Path]:
     """Return the devices of the encrypted STATE and of the volumes in crypttab, by name."""
     state = luks.state_partition(root / luks.ENCRYPTED_STATE.relative_to("/"))
-    found = {STATE: str(state)} if state else {}
+    sources = {STATE: str(state)} if state else {}
     crypttab = root / mounts.CRYPTTAB[1:]
     if crypttab.exists():
         rows = mounts.table(crypttab.read_text(errors="surrogateescape"))
-        found = {name: mounts.device_path(source) for name, source, *_ in rows} | found
-    return {name: root / device.lstrip("/") for name, device in found.items()}
+        sources = {name: mounts.device_path(source) for name, source, *_ in rows} | sources
+    return {name: root / device.lstrip("/") for name, device in sources.items()}
 
 
 def at_risk(root: Path) -> list[str]:
     """Return the volumes that need the present PCR 7, and for which the owner has not consented."""
     consent = read(root)
-    accepted = {name for name, kept in consent.volumes.items() if not kept} if consent else set()
+    volumes = consent.volumes if consent else {}
+    # A volume with temporary bindings has a key slot without PCR 7, which `_needs` sees.
+    accepted = {name for name, bindings in volumes.items() if not bindings}
     return [name for name, path in devices(root).items() if name not in accepted and _needs(path)]
 
 
@@ -119,8 +124,8 @@ def read(root: Path) -> Consent | None:
     try:
         stored = json.loads((root / RECORD).read_bytes())
         volumes = {
-            name: [Binding(tuple(each["pcrs"]), each["policy_key"]) for each in kept]
-            for name, kept in stored["volumes"].items()
+            name: [Binding(tuple(binding["pcrs"]), binding["policy_key"]) for binding in bindings]
+            for name, bindings in stored["volumes"].items()
         }
         return Consent(stored["boot"], volumes)
     except FileNotFoundError:
@@ -135,7 +140,10 @@ def write(root: Path, consent: Consent) -> None:
     """Store a consent. One without volumes is deleted."""
     path = root / RECORD
     if consent.volumes:
-        volumes = {name: [b._asdict() for b in kept] for name, kept in consent.volumes.items()}
+        volumes = {
+            name: [binding._asdict() for binding in bindings]
+            for name, bindings in consent.volumes.items()
+        }
         files.write(path, json.dumps({"boot": consent.boot, "volumes": volumes}).encode())
     elif path.exists():
         path.unlink()
@@ -151,16 +159,17 @@ def extend_consent(root: Path) -> None:
 
 
 def _needs(device: Path) -> bool:
+    """Return whether the TPM unlocks a volume only with the present value of PCR 7."""
     try:
         bindings = [Binding.of(token) for token in luks.tokens(device, luks.TPM_TOKEN)]
-        networked = luks.tokens(device, "clevis")
+        clevis_tokens = luks.tokens(device, "clevis")
     except StrakeError:  # It is not attached, or is not LUKS2.
         return False
     if bindings:
-        return all(PCR in each.pcrs for each in bindings)
+        return all(PCR in binding.pcrs for binding in bindings)
     try:
-        masks = (mask for token in networked for mask in _masks(token["jwe"]["protected"]))
-        return any(mask >> PCR & 1 for mask in masks)
+        masks = (mask for token in clevis_tokens for mask in _masks(token["jwe"]["protected"]))
+        return any(mask & (1 << PCR) for mask in masks)
     except (ValueError, LookupError, TypeError, struct.error):
         return False
 
@@ -173,5 +182,7 @@ def _masks(header: str) -> Iterator[int]:
         yield from _masks(share.partition(".")[0])
     if "credential" in pin:  # of systemd-creds, in which the mask follows the IV
         credential = base64.b64decode(pin["credential"])
-        (iv,) = struct.unpack_from("<I", credential, 24)
-        yield struct.unpack_from("<Q", credential, 32 + iv + -iv % 8)[0]
+        (iv_bytes,) = struct.unpack_from("<I", credential, _CREDENTIAL_IV_SIZE_AT)
+        padding = -iv_bytes % 8
+        (mask,) = struct.unpack_from("<Q", credential, _CREDENTIAL_IV_AT + iv_bytes + padding)
+        yield mask

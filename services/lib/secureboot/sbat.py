@@ -29,10 +29,12 @@ def parse_level(text: bytes) -> dict[str, int]:
 def level_of(shim: BinaryIO) -> dict[str, int]:
     """Return the level that a shim applies by itself. Raises ValueError."""
     data = _section(shim, _LEVEL_SECTION)
+    # Three 32-bit numbers come first: the format, which is 0, and the offsets of the automatic and
+    # of the latest level. The offsets count from the end of the format's field.
     if len(data) < 12 or struct.unpack_from("<I", data) != (0,):
         raise ValueError("its SBAT level has an unknown format")
-    (automatic,) = struct.unpack_from("<I", data, 4)
-    return parse_level(data[4 + automatic :])
+    (automatic_offset,) = struct.unpack_from("<I", data, 4)
+    return parse_level(data[4 + automatic_offset :])
 
 
 def revoked(image: BinaryIO, level: Mapping[str, int]) -> list[str]:
@@ -54,5 +56,5 @@ def _section(image: BinaryIO, name: str) -> bytes:
 
 def _parse(text: bytes) -> dict[str, list[str]]:
     lines = text.partition(b"\0")[0].decode("ascii", "replace").splitlines()
-    found = (line.split(",") for line in lines)
-    return {row[0]: row[1:] for row in found if len(row) > 1 and row[1].isdigit()}
+    table = (line.split(",") for line in lines)
+    return {row[0]: row[1:] for row in table if len(row) > 1 and row[1].isdigit()}

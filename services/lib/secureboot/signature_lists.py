@@ -30,19 +30,25 @@ def encode(certificates: Iterable[bytes], owner: bytes) -> bytes:
 
 def parse(data: bytes) -> Database:
     """Return the entries of consecutive lists, up to the first list that is damaged."""
-    found: dict[bytes, list[bytes]] = {_X509: [], _SHA256: []}
-    at = 0
-    while at + _HEADER.size <= len(data):
-        kind, size, header, each = _HEADER.unpack_from(data, at)
-        if size < _HEADER.size or at + size > len(data) or each <= _OWNER_BYTES:
+    entries: dict[bytes, list[bytes]] = {_X509: [], _SHA256: []}
+    offset = 0
+    while offset + _HEADER.size <= len(data):
+        kind, list_bytes, extra_header_bytes, entry_bytes = _HEADER.unpack_from(data, offset)
+        if (
+            list_bytes < _HEADER.size
+            or offset + list_bytes > len(data)
+            or entry_bytes <= _OWNER_BYTES
+        ):
             break
-        for start in range(at + _HEADER.size + header, at + size - each + 1, each):
-            found.setdefault(kind, []).append(data[start + _OWNER_BYTES : start + each])
-        at += size
-    return Database(tuple(found[_X509]), tuple(found[_SHA256]))
+        first_entry = offset + _HEADER.size + extra_header_bytes
+        last_entry = offset + list_bytes - entry_bytes
+        for start in range(first_entry, last_entry + 1, entry_bytes):
+            entries.setdefault(kind, []).append(data[start + _OWNER_BYTES : start + entry_bytes])
+        offset += list_bytes
+    return Database(tuple(entries[_X509]), tuple(entries[_SHA256]))
 
 
 def parse_signed(update: bytes) -> Database:
     """Return the entries of a signed update, such as the file `db.auth`."""
-    signature = int.from_bytes(update[_TIME_BYTES : _TIME_BYTES + 4], "little")
-    return parse(update[_TIME_BYTES + signature :])
+    signature_bytes = int.from_bytes(update[_TIME_BYTES : _TIME_BYTES + 4], "little")
+    return parse(update[_TIME_BYTES + signature_bytes :])

@@ -6,6 +6,7 @@ This prevents mistakes, and is no security check: only the firmware and the shim
 from __future__ import annotations
 
 import hashlib
+import os
 import struct
 import warnings
 from collections.abc import Iterator
@@ -16,10 +17,21 @@ from services.lib.secureboot.signature_lists import Database
 
 _PE32 = 0x10B
 _PE32_PLUS = 0x20B
+_PE_POINTER_AT = 0x3C
+_COFF_HEADER_BYTES = 24
+_CHECKSUM_AT = 64
+_DIRECTORIES_AT = {_PE32: 96, _PE32_PLUS: 112}
+"""Like `_CHECKSUM_AT`, these offsets count from the start of the optional header."""
+_CHECKSUM_BYTES = 4
+_DIRECTORY_BYTES = 8
 _CERTIFICATE_ENTRY = 4
 _ENTRY_HEADER_BYTES = 8
 _MAX_TABLE_BYTES = 1 << 20
 _CHUNK = 1 << 20
+_CERTIFICATES_TAG = 0xA0
+_ISSUER = slice(2, 3)
+_SUBJECT = slice(4, 5)
+"""Fields of `der.certificate_fields`. They are slices, because a damaged certificate has fewer."""
 
 
 class Offsets(NamedTuple):
@@ -35,56 +47,73 @@ class Offsets(NamedTuple):
 def offsets(image: BinaryIO) -> Offsets:
     """Read the headers of a PE file. Raises ValueError."""
     try:
-        (pe,) = struct.unpack("<I", _read(image, 0x3C, 4))
-        (magic,) = struct.unpack("<H", _read(image, pe + 24, 2))
+        (pe,) = struct.unpack("<I", _read(image, _PE_POINTER_AT, 4))
+        optional_header = pe + _COFF_HEADER_BYTES
+        (magic,) = struct.unpack("<H", _read(image, optional_header, 2))
         marks = (_read(image, 0, 2), _read(image, pe, 4))
         if marks != (b"MZ", b"PE\0\0") or magic not in (_PE32, _PE32_PLUS):
             raise ValueError("not a PE file")
-        directory = pe + 24 + (112 if magic == _PE32_PLUS else 96) + 8 * _CERTIFICATE_ENTRY
-        return Offsets(pe + 24 + 64, directory, *struct.unpack("<II", _read(image, directory, 8)))
+        directory = optional_header + _DIRECTORIES_AT[magic] + _DIRECTORY_BYTES * _CERTIFICATE_ENTRY
+        table, table_size = struct.unpack("<II", _read(image, directory, _DIRECTORY_BYTES))
+        return Offsets(optional_header + _CHECKSUM_AT, directory, table, table_size)
     except struct.error as error:
         raise ValueError("not a PE file: the headers are truncated") from error
 
 
 def digest(image: BinaryIO) -> bytes:
     """Return the Authenticode SHA-256 digest, which no signature changes. Raises ValueError."""
-    at = offsets(image)
-    end = at.table or image.seek(0, 2)
-    total = hashlib.sha256()
-    for start, stop in ((0, at.checksum), (at.checksum + 4, at.directory), (at.directory + 8, end)):
+    fields = offsets(image)
+    end = fields.table or image.seek(0, os.SEEK_END)
+    hashed = hashlib.sha256()
+    covered = (
+        (0, fields.checksum),
+        (fields.checksum + _CHECKSUM_BYTES, fields.directory),
+        (fields.directory + _DIRECTORY_BYTES, end),
+    )
+    for start, stop in covered:
         for position in range(start, stop, _CHUNK):
-            total.update(_read(image, position, min(_CHUNK, stop - position)))
-    total.update(bytes(-end % 8))
-    return total.digest()
+            hashed.update(_read(image, position, min(_CHUNK, stop - position)))
+    hashed.update(bytes(-end % 8))  # A signer pads the file to a multiple of 8 bytes.
+    return hashed.digest()
 
 
 def signatures(image: BinaryIO) -> Iterator[bytes]:
     """Yield the PKCS#7 signatures of a program. A file that is no program has none."""
     try:
-        at = offsets(image)
+        fields = offsets(image)
     except ValueError:
         return
-    table = _read(image, at.table, min(at.table_size, _MAX_TABLE_BYTES)) if at.table else b""
+    table = (
+        _read(image, fields.table, min(fields.table_size, _MAX_TABLE_BYTES))
+        if fields.table
+        else b""
+    )
     while (size := int.from_bytes(table[:4], "little")) > _ENTRY_HEADER_BYTES:
         yield table[_ENTRY_HEADER_BYTES:size]
-        table = table[size + -size % 8 :]
+        padding = -size % 8
+        table = table[size + padding :]
 
 
 def certificates(image: BinaryIO) -> tuple[bytes, ...]:
     """Return the DER certificates in a program's signatures: the signers and their issuers."""
     found = []
     for signature in signatures(image):
-        _, content = der.split(der.split(signature)[0])  # after the type of the content
-        fields = der.elements(der.split(der.split(content)[0])[0])
-        bag = next((value for tag, value in fields if tag == 0xA0), b"")
+        content_info, _ = der.split(signature)
+        _, after_content_type = der.split(content_info)
+        content, _ = der.split(after_content_type)
+        signed_data, _ = der.split(content)
+        fields = der.elements(signed_data)
+        bag = next((value for tag, value in fields if tag == _CERTIFICATES_TAG), b"")
         found += [der.encode(tag, value) for tag, value in der.elements(bag)]
     return tuple(found)
 
 
 def is_listed(image: BinaryIO, database: Database) -> bool:
     """Return whether a database has the program's digest, its signer, or a CA of that signer."""
-    own = certificates(image)
-    if any(vouches(entry, each) for each in own for entry in database.certificates):
+    carried = certificates(image)
+    if any(
+        vouches(entry, certificate) for certificate in carried for entry in database.certificates
+    ):
         return True
     try:
         return bool(database.digests) and digest(image) in database.digests
@@ -96,8 +125,8 @@ def vouches(entry: bytes, certificate: bytes) -> bool:
     """Return whether a database's `entry` is this certificate, or has issued it."""
     if entry == certificate:
         return True
-    if der.certificate_fields(entry)[4:5] != der.certificate_fields(certificate)[2:3]:
-        return False  # The subject of the one is not the issuer of the other.
+    if der.certificate_fields(entry)[_SUBJECT] != der.certificate_fields(certificate)[_ISSUER]:
+        return False
     # Imported lazily: it takes longer to load than a status command takes to run.
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm

@@ -72,6 +72,7 @@ def call(member: str, signature: str, *values: object) -> tuple[Any, ...]:
 
 
 def _send(request: Message) -> Message:
+    """Send a request, and connect first if necessary. A connection that fails is not kept."""
     global _connection
     connection = _connection or open_dbus_connection("SYSTEM")
     _connection = None

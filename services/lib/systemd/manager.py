@@ -68,16 +68,20 @@ class Systemd:
         self._receiver = asyncio.create_task(self._receive())
         self._in_flight = asyncio.Semaphore(_IN_FLIGHT)
         self._reloading = asyncio.Lock()
-        self._reloads_requested = self._reloads_done = 0
+        self._reloads_requested = 0
+        self._reloads_done = 0
 
     async def status(self, names: Iterable[str]) -> Mapping[str, UnitStatus]:
         """Return the states of units. A queued job makes a unit activating or deactivating."""
         (rows,) = await self._call("ListUnitsByNames", "as", list(names))
         statuses = {}
         for name, _, load, active, sub, _, _, _, job_type, _ in rows:
-            starts = job_type in ("start", "restart")
-            stops = (job_type, active) == ("stop", "active")
-            effective = "activating" if starts else "deactivating" if stops else active
+            if job_type in ("start", "restart"):
+                effective = "activating"
+            elif job_type == "stop" and active == "active":
+                effective = "deactivating"
+            else:
+                effective = active
             statuses[name] = UnitStatus(load, effective, sub)
         return statuses
 
@@ -126,7 +130,8 @@ class Systemd:
 
     async def reload(self) -> None:
         """Run a daemon-reload. Calls that arrive during a reload share the next reload."""
-        self._reloads_requested = ticket = self._reloads_requested + 1
+        self._reloads_requested += 1
+        ticket = self._reloads_requested
         async with self._reloading:
             if self._reloads_done < ticket:
                 covered = self._reloads_requested
@@ -146,7 +151,7 @@ class Systemd:
                 await self._call("AddMatch", "s", rule, to=_BUS)
             await self._call("Subscribe")
             subscribed()
-            await asyncio.shield(self._receiver)
+            await asyncio.shield(self._receiver)  # It ends when the connection is lost.
             raise BusError
         finally:
             self._watchers.remove(changed)

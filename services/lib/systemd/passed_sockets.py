@@ -19,6 +19,7 @@ _FIRST_DESCRIPTOR = 3
 
 @cache
 def _remaining() -> dict[int, str]:
+    """Return the names by descriptor. The result is cached, and `take` removes entries from it."""
     count = os.environ.pop("LISTEN_FDS", "0")
     names = os.environ.pop("LISTEN_FDNAMES", "")
     if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
@@ -45,4 +46,5 @@ def store(name: str, sock: socket.socket) -> None:
         rights = socket.SOL_SOCKET, socket.SCM_RIGHTS, array("i", [sock.fileno()])
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
             message = f"FDSTORE=1\nFDNAME={name}".encode()
-            notify.sendmsg([message], [rights], 0, f"\0{path[1:]}" if path[0] == "@" else path)
+            address = f"\0{path[1:]}" if path.startswith("@") else path
+            notify.sendmsg([message], [rights], 0, address)

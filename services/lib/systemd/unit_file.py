@@ -66,19 +66,19 @@ def settings(contents: str) -> dict[str, dict[str, str]]:
 
 
 def _logical_lines(contents: str) -> Iterator[tuple[int, str]]:
-    first = 0
+    first_number = 0
     pending = ""
     for line_number, physical in enumerate(contents.splitlines(), 1):
         line = physical.strip()
         if line.startswith(("#", ";")) or not (line or pending):
             continue
-        first = first or line_number
+        first_number = first_number or line_number
         if line.endswith("\\"):
             pending += f"{line[:-1].rstrip()} "
             continue
         if joined := (pending + line).strip():
-            yield first, joined
-        first = 0
+            yield first_number, joined
+        first_number = 0
         pending = ""
     if pending.strip():
-        yield first, pending.strip()
+        yield first_number, pending.strip()

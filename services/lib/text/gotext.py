@@ -50,6 +50,7 @@ _UNQUOTE = re.compile(
     rb"""[^\\"\n]|\\(?:([abfnrtv\\"'])|x([0-9a-fA-F]{2})|([0-7]{3})"""
     rb"""|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8}))"""
 )
+"""One plain byte or one escape of a string literal."""
 _UNESCAPES = {name.encode(): char.encode() for char, name in _ESCAPES.items()} | {b"'": b"'"}
 
 
@@ -69,32 +70,32 @@ def unquote(data: bytes) -> tuple[bytes, bytes]:
     if data[:1] != b'"':
         raise GoError("expected quoted string")
     value = bytearray()
-    at = 1
-    while data[at : at + 1] != b'"':
-        found = _UNQUOTE.match(data, at)
-        if found is None:
-            raise GoError("unexpected EOF" if at >= len(data) else INVALID)
-        value += _unquoted(found)
-        at = found.end()
-    return bytes(value), data[at + 1 :]
+    position = 1
+    while data[position : position + 1] != b'"':
+        match = _UNQUOTE.match(data, position)
+        if match is None:
+            raise GoError("unexpected EOF" if position >= len(data) else INVALID)
+        value += _unquoted(match)
+        position = match.end()
+    return bytes(value), data[position + 1 :]
 
 
-def _unquoted(found: re.Match[bytes]) -> bytes:
-    simple, byte, octal, short, long = found.groups()
-    if simple:
-        return _UNESCAPES[simple]
-    if byte:
-        return bytes([int(byte, 16)])
+def _unquoted(match: re.Match[bytes]) -> bytes:
+    letter, hex_byte, octal, short_unicode, long_unicode = match.groups()
+    if letter:
+        return _UNESCAPES[letter]
+    if hex_byte:
+        return bytes([int(hex_byte, 16)])
     if octal:
         if int(octal, 8) > 255:
             raise GoError(INVALID)
         return bytes([int(octal, 8)])
-    if short or long:
-        code = int(short or long, 16)
+    if short_unicode or long_unicode:
+        code = int(short_unicode or long_unicode, 16)
         if code > 0x10FFFF or 0xD800 <= code <= 0xDFFF:
             raise GoError(INVALID)
         return chr(code).encode()
-    return found[0]
+    return match[0]
 
 
 def json_string(text: str) -> str:
@@ -119,8 +120,9 @@ def parse_int(text: str, base: int = 10, bits: int = 64, *, signed: bool = True)
         value = int(_go_octal(text) if base == 0 else text, base)
     except ValueError:
         raise _number_error(name, text, INVALID) from None
-    low, high = (-(1 << bits - 1), (1 << bits - 1) - 1) if signed else (0, (1 << bits) - 1)
-    if not low <= value <= high:
+    limit = 1 << (bits - 1) if signed else 1 << bits
+    lowest = -limit if signed else 0
+    if not lowest <= value < limit:
         raise _number_error(name, text, TOO_BIG)
     return value
 

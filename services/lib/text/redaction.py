@@ -17,7 +17,9 @@ HIDDEN = "***"
 
 # Every program loads this module, and few use it. So `re` compiles the patterns on demand.
 _HOST = r"(?:[\w.${}-]*|\[[^\]]*\])(?::\d+)?(?:[/?]|#[^@]*$|$)"
+"""A host and port directly after the scheme, as in `example.org:80/a@b`, so there is no login."""
 _LOGIN_BEFORE_CLEAR_HOST = r"[^/?#]*@(?=(?:localhost|[\w-]+[.:][\w.:-]+|\[[^\]]*\][:\d]*)/)"
+"""A login before what is evidently a host and a path, as in `ann:secret@example.org/`."""
 _AT_SIGN = r"@(?!sha256:)"
 """The @ before an image's digest does not end a login."""
 _AFTER_SCHEME = r"(?<=://)(?:(?!://)\S)+"
@@ -29,7 +31,7 @@ def redact_url(url: str) -> str:
     """Return a URL with `HIDDEN` in place of its login and its query."""
     scheme, rest = _split_scheme(url)
     place, mark, query = _hide_login(rest).partition("?")
-    return f"{scheme}{place}{mark}{query and HIDDEN}"
+    return f"{scheme}{place}{mark}{HIDDEN if query else ''}"
 
 
 def redact(text: str) -> str:
@@ -101,15 +103,18 @@ def _hide_login(rest: str) -> str:
 
 
 def _drop_login(rest: str) -> str:
-    # Nothing marks the gap, so `ann:secret@example.org/web@1` must not turn into the host `1`.
+    # Prefer the @ before an evident host to the last @. Otherwise `ann:secret@example.org/web@1`
+    # would become `1`, with no `HIDDEN` to show that something is missing.
     login = re.match(_LOGIN_BEFORE_CLEAR_HOST, rest)
-    return rest[login.end() if login else _login_length(rest) :]
+    length = login.end() if login else _login_length(rest)
+    return rest[length:]
 
 
 def _replace_queries(text: str, replacement: str) -> str:
     def replace(match: re.Match[str]) -> str:
         place, tail = match.groups("")
         query = tail.rstrip(_PUNCTUATION)
-        return match[0] if query in ("", "?") else place + replacement + tail[len(query) :]
+        punctuation = tail.removeprefix(query)  # It belongs to the text around the URL.
+        return match[0] if query in ("", "?") else place + replacement + punctuation
 
     return re.sub(_PLACE_AND_QUERY, replace, text)

@@ -10,6 +10,7 @@ import re
 
 _SIZE = r"(?ai)(\d{1,20}(?:\.\d+)?)\s*([KMGTP]?)i?B?"
 _UNITS = "BKMGTP"
+_SI_UNITS = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def parse_size(text: str) -> int:
@@ -27,9 +28,10 @@ def format_size(size: int) -> str:
     """Format a size with an SI unit, as etcdctl does: `20 kB`, `1.5 MB`."""
     if size < 10:
         return f"{size} B"
-    power = min((len(str(size)) - 1) // 3, 6)
-    value = int(size / 1000**power * 10 + 0.5) / 10
-    return f"{value:.{1 if value < 10 else 0}f} {('', 'k', 'M', 'G', 'T', 'P', 'E')[power]}B"
+    power = min((len(str(size)) - 1) // 3, len(_SI_UNITS) - 1)
+    value = int(size / 1000**power * 10 + 0.5) / 10  # Round half up, to one decimal.
+    decimals = 1 if value < 10 else 0
+    return f"{value:.{decimals}f} {_SI_UNITS[power]}"
 
 
 def megabytes(size: float, spec: str = ",.0f") -> str:

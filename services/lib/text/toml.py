@@ -177,14 +177,16 @@ class Table:
 
         Error messages identify a table by its value for `name_key`, or else by its position.
         """
-        kind = f"written as [[{key}]]"
-        found = []
-        for number, row in enumerate(self._get(key, list, kind, None if required else []), 1):
+        description = f"written as [[{key}]]"
+        tables = []
+        for number, row in enumerate(
+            self._get(key, list, description, None if required else []), 1
+        ):
             if not isinstance(row, dict):
-                self.fail(f"{key} must be {kind}")
+                self.fail(f"{key} must be {description}")
             name = row.get(name_key)
-            found.append(self._child(row, f"{key} {name if NON_EMPTY.matches(name) else number}"))
-        return found
+            tables.append(self._child(row, f"{key} {name if NON_EMPTY.matches(name) else number}"))
+        return tables
 
     def ignore(self, *keys: str) -> None:
         """Mark keys as known without reading them, because another reader handles them."""
@@ -202,7 +204,9 @@ class Table:
         self._known_keys.add(key)
         if key not in self._data:
             if default is None:
-                near = difflib.get_close_matches(key, self._data.keys() - self._known_keys, 1, 0.8)
+                near = difflib.get_close_matches(
+                    key, self._data.keys() - self._known_keys, n=1, cutoff=0.8
+                )
                 self.fail(f"{key} is missing", f"is {near[0]} a typo?" if near else "")
             return default
         value = self._data[key]
@@ -253,22 +257,22 @@ def _explain(text: str, message: str) -> str:
     row = int(position[2])
     column = int(position[3])
     line = text.split("\n")[row - 1]
-    found = line[column - 1 : column]
-    quotes = [at for at, char in enumerate(line, 1) if _is_quote(char)]
-    if not found and '"' in line and quotes:
+    culprit = line[column - 1 : column]
+    quote_columns = [number for number, char in enumerate(line, 1) if _is_quote(char)]
+    if not culprit and '"' in line and quote_columns:
         # The error is at the end of the line, so a string is unterminated. The author may have
         # closed it with a typographic quote, so the message points at the last of those.
-        column = quotes[-1]
-        found = line[column - 1]
+        column = quote_columns[-1]
+        culprit = line[column - 1]
     problem, advice = _PARSER_MESSAGES.get(reason, (reason, ""))
     for mark, explanation in _STRAY_MARKERS.items():
         if line.lstrip().startswith(mark):
             problem, advice = explanation
-    is_printable_ascii = " " <= found <= "~"
-    if found and not is_printable_ascii:
-        name = unicodedata.name(found, "a control character")
-        problem = f"U+{ord(found):04X}, {name}"
-        advice = _suggest_replacement(found)
+    is_printable_ascii = " " <= culprit <= "~"
+    if culprit and not is_printable_ascii:
+        name = unicodedata.name(culprit, "a control character")
+        problem = f"U+{ord(culprit):04X}, {name}"
+        advice = _suggest_replacement(culprit)
     return f"{problem} (at line {row}, column {column}){': ' if advice else ''}{advice}"
 
 

@@ -238,37 +238,39 @@ class _Builder:
         return root
 
     def _tree(self) -> Node:
-        starts: list[yaml.CollectionStartEvent] = []
-        parts: list[list[tuple[Node, Size]]] = [[]]
+        # Two stacks: the start event of each open collection, and its children so far.
+        open_starts: list[yaml.CollectionStartEvent] = []
+        open_children: list[list[tuple[Node, Size]]] = [[]]
         while True:
             event = self._parser.get_event()
             line = _line(event)
             if isinstance(event, yaml.CollectionStartEvent):
-                self._budget.spend_yaml(Size(depth=len(starts) + 1), line)
+                self._budget.spend_yaml(Size(depth=len(open_starts) + 1), line)
                 if event.anchor:
-                    self._anchors[event.anchor] = None
-                starts.append(event)
-                parts.append([])
+                    self._anchors[event.anchor] = None  # Not complete yet; see `_alias`.
+                open_starts.append(event)
+                open_children.append([])
                 continue
             if isinstance(event, yaml.CollectionEndEvent):
-                start = starts.pop()
-                children = parts.pop()
+                start = open_starts.pop()
+                children = open_children.pop()
                 anchor = start.anchor
                 node = self._collection(start, [child for child, _ in children])
                 size = _total([size for _, size in children])
             elif isinstance(event, yaml.AliasEvent):
                 anchor = None
                 node, size = self._alias(event)
-                self._budget.spend_yaml(size._replace(depth=len(starts) + size.depth), line)
+                self._budget.spend_yaml(size._replace(depth=len(open_starts) + size.depth), line)
             else:
                 anchor = event.anchor
                 node = self._scalar(event)
-                size = Size(1, len(event.value), event.value.count("\n"))
-                self._budget.spend_yaml(Size(), line)  # Its characters are no expansion.
+                size = Size(characters=len(event.value), lines=event.value.count("\n"))
+                # Characters count against the budget only when an alias repeats them.
+                self._budget.spend_yaml(Size(), line)
             if anchor:
                 self._anchors[anchor] = node, size
-            parts[-1].append((node, size))
-            if not starts:
+            open_children[-1].append((node, size))
+            if not open_starts:
                 return node
 
     def _scalar(self, event: yaml.ScalarEvent) -> Scalar:
@@ -405,7 +407,8 @@ def _convert_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
 
 def _cause(line: str) -> str:
     """Return the most likely cause of a syntax error in `line`, or ""."""
-    if "\t" in line[: len(line) - len(line.lstrip())] or re.match(r" *-\t", line):
+    indentation = line[: len(line) - len(line.lstrip())]
+    if "\t" in indentation or re.match(r" *-\t", line):
         return _TAB
     if found := placeholder(line):
         return f"{found} was not filled in, or needs quotes"
