@@ -42,7 +42,7 @@ Look = Callable[[Version], trust.Channel | StrakeError]
 
 
 def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | None:
-    """Return how to serve a request locally, or None if it is the repository's business.
+    """Return how to serve a request locally, or None if it needs an ordinary update.
 
     The repository is asked briefly, because it may have withdrawn the release.
 
@@ -51,11 +51,13 @@ def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | No
     """
     machine = keeper.machine
     pin = request.state.pin
+    # A pin asks for nothing if its version is running, is staged, or has failed.
     settled = (machine.version, machine.next_boot_version, *request.state.failed)
     version = request.version or (None if pin in settled else pin)
     if version is None:
         return None
-    local = next((x for x in inventory.take(machine, keeper.store) if x.version == version), None)
+    releases = inventory.take(machine, keeper.store)
+    local = next((release for release in releases if release.version == version), None)
     if local is None:
         return None
     has_run = local.place is Place.RUNNING or request.state.has_run(version)
@@ -76,17 +78,21 @@ def plan(keeper: Keeper, request: UpdateRequest, look: Look) -> Restoration | No
 
 
 def _repository_decides(keeper: Keeper, local: LocalRelease, channel: trust.Channel) -> bool:
-    """Return whether an ordinary update serves better. It reuses a slot, and replaces damage."""
+    """Return whether to leave a local release to an ordinary update.
+
+    If the channel offers the release, only a kept copy that is intact, has the published digests
+    and has all its extensions is restored. An ordinary update reuses a release in a slot anyway.
+    """
     offer = channel.offer(local.version)
     if offer is None:
         return local.place is Place.RUNNING or any(
-            each.version == local.version for each in channel.withdrawn
+            withdrawal.version == local.version for withdrawal in channel.withdrawn
         )
     if local.place is not Place.KEPT or local.problem:
         return True
     kept = KeptRelease(keeper.store, keeper.machine, local.version, keeper.host, use_inactive=True)
     parts = kept.record.parts
-    published = {(each.slot.sha256, each.uki.sha256) for each in offer.all_files}
+    published = {(build.slot.sha256, build.uki.sha256) for build in offer.all_files}
     if (parts[ROOT].sha256, parts[KERNEL].sha256) not in published:
         return True
     extensions = ExtensionInventory.take(keeper.host) if keeper.host else None
@@ -164,7 +170,7 @@ class Restoration:
         entry = inactive.entry
         release = slots.SlotRelease(entry.version, entry.partition, entry.stem)
         slots.next_step(self.keeper.machine.read_disk_state(), release)  # raises unless marked good
-        self._require_extensions(extensions, None)
+        self._require_extensions(extensions, kept=None)
         self._report(Operation.VERIFYING, inactive.verity.end + entry.size)
         inactive.verify()
         self._apply(release, inactive.kernel, attempt.no_write, extensions)
@@ -181,6 +187,7 @@ class Restoration:
             self._require_extensions(extensions, kept)
             self._report(Operation.VERIFYING, sum(sizes))
             self._keep_inactive(kept)
+            # From here on, the chain must not need the inactive slot, which is overwritten.
             kept = KeptRelease(
                 keeper.store, keeper.machine, version, keeper.host, use_inactive=False
             )
@@ -188,10 +195,10 @@ class Restoration:
         except UnusableReleaseError as error:
             keeper.store.note_damage(version, error.message)
             raise self._refusal(error) from error
-        keeper.store.note_damage(version, "")
+        keeper.store.note_damage(version, cause="")
 
     def _keep_inactive(self, kept: KeptRelease) -> None:
-        """Move the end of the chain out of the slot that is about to be written."""
+        """If the chain of deltas ends in the inactive slot, keep that slot's release first."""
         keeper = self.keeper
         last = kept.chain[-1]
         if last.base_root_hash == keeper.machine.running.root_hash:
@@ -217,9 +224,9 @@ class Restoration:
             require_space(store.top, release.kernel_size, f"rebuilding {record.version}")
             with kept.opened(KERNEL) as view, kernel.open("w+b") as file:
                 rebuild.copy(view, file)
-                line = uki.command_line(file)
-            verity = VerityParams.from_command_line(line)
-            if (version_of(line), verity.root_hash) != (record.version, record.root_hash):
+                command_line = uki.command_line(file)
+            verity = VerityParams.from_command_line(command_line)
+            if (version_of(command_line), verity.root_hash) != (record.version, record.root_hash):
                 raise UnusableReleaseError("its UKI belongs to another release")
             root = stack.enter_context(kept.opened(ROOT))
             if extensions is not None:

@@ -29,7 +29,8 @@ def require_accepted(
     signers = _signers(uki)
     is_new_key = running is None or signers != _signers(running)
     with uki.open("rb") as image:
-        # The running release has booted, even if by a way that `accepts` does not know.
+        # The running release's key is not checked: it has booted, even if in a way that `accepts`
+        # does not know.
         if is_new_key and not firmware.accepts(image, by_shim=firmware.has_shim):
             if not signers:
                 hint = "use a release that was cut"
@@ -42,9 +43,10 @@ def require_accepted(
         levels = [firmware.sbat_level]
         with contextlib.suppress(ValueError):  # A shim may have been installed in this boot.
             levels.append(sbat.level_of(io.BytesIO(esp.shim)))
-        for found in (each for level in levels for each in sbat.revoked(image, level)):
-            hint = "use a newer release"
-            raise UnsupportedError(f"{refusal} the shim has revoked that release: {found}", hint)
+        for level in levels:
+            for revoked in sbat.revoked(image, level):
+                message = f"{refusal} the shim has revoked that release: {revoked}"
+                raise UnsupportedError(message, "use a newer release")
     if is_new_key:
         _require_consent(firmware.root, f"the other Secure Boot key of {version}")
     else:
@@ -52,6 +54,7 @@ def require_accepted(
 
 
 def _require_consent(root: Path, change: str) -> None:
+    """Require that the owner has allowed, in this boot, a change of what the TPM measures."""
     try:
         pcr7.require_consent(root, change)
     except pcr7.ConsentError as error:
@@ -66,7 +69,10 @@ def _require_consent(root: Path, change: str) -> None:
 
 
 def _require_end_of_change(root: Path, uki: Path, version: Version) -> None:
-    """A release without boot files would keep the key slots of an allowed change for good."""
+    """Refuse a release without boot files, if a change of Secure Boot was allowed in this boot.
+
+    Such a release would never remove the key slots that were added for the change.
+    """
     consent = pcr7.read(root)
     if not consent or consent.boot != pcr7.boot_id(root) or not any(consent.volumes.values()):
         return

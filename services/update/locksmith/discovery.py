@@ -22,6 +22,7 @@ from services.update.locksmith.units import Unit
 
 _LOOPBACK = re.compile(r"//(127\.[\d.]+|localhost|\[::1\])(:|/|$)")
 _HOST = re.compile(r"(?<=//)(\[[^\]]*\]|[^:/]*)")
+_NO_SETTINGS = Connection(endpoints=())
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,16 +47,16 @@ def discover(values: Mapping[str, str]) -> EtcdSetup:
 
 def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit) -> EtcdSetup:
     """Combine locksmith's settings with the configuration of etcd's and fleet's units."""
-    given = _connection(values, "LOCKSMITHD_", "ENDPOINT")
+    given = _connection(values, prefix="LOCKSMITHD_", servers_key="ENDPOINT")
     secure = _secure_cluster()
     fleet = secure or _fleet(fleetd, socket)
     if secure and _is_from_open_cluster(given, secure):
-        given = Connection(())
-    options = LocalEtcd.read(etcd.arguments, etcd.environment)
-    has_data = etcd.customized and options.has_data()
+        given = _NO_SETTINGS
+    etcd_options = LocalEtcd.read(etcd.arguments, etcd.environment)
+    has_data = etcd.customized and etcd_options.has_data()
     member = None
     if etcd.wanted or has_data:
-        member = _member(options)
+        member = _member(etcd_options)
         if fleet is not None:  # The member's own settings have no user.
             member = replace(member, username=fleet.username, password=fleet.password)
         if not given.endpoints:
@@ -67,19 +68,21 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
         cluster = overridden(_known(given.endpoints, member, fleet), given)
     elif member is not None and (etcd.active or not _has_others(fleet, member)):
         # A learner does not serve the lock, so the other members are the fallback.
-        others = secure.endpoints if secure else options.cluster_urls
+        others = secure.endpoints if secure else etcd_options.cluster_urls
         peers = others if etcd.active else ()
         cluster = replace(member, endpoints=tuple(dict.fromkeys((*member.endpoints, *peers))))
     elif fleet is not None:
         cluster = overridden(fleet, given)
     elif etcd.customized:
         # A worker that shares the members' config never runs etcd, but the config names them.
-        local = _member(options)
-        endpoints = tuple(dict.fromkeys((*local.endpoints, *options.cluster_urls)))
+        local = _member(etcd_options)
+        endpoints = tuple(dict.fromkeys((*local.endpoints, *etcd_options.cluster_urls)))
         cluster = overridden(replace(local, endpoints=endpoints), given)
-    elif given != Connection(()):
+    elif given != _NO_SETTINGS:
         cluster = overridden(Connection(), given)
-    if options.is_proxy():  # It answers in a member's name, but the quorum does not depend on it.
+    if (
+        etcd_options.is_proxy()
+    ):  # It answers in a member's name, but the quorum does not depend on it.
         return EtcdSetup(cluster)
     return EtcdSetup(cluster, member, etcd.active)
 
@@ -92,17 +95,20 @@ def _has_others(fleet: Connection | None, member: Connection) -> bool:
 
 def _known(endpoints: tuple[str, ...], *known: Connection | None) -> Connection:
     """Return the configuration that already has one of the endpoints, for its TLS files."""
-    matching = (each for each in known if each and set(each.endpoints) & set(endpoints))
+    matching = (config for config in known if config and set(config.endpoints) & set(endpoints))
     return next(matching, Connection())
 
 
-def _connection(values: Mapping[str, str], prefix: str, servers: str) -> Connection:
+def _connection(values: Mapping[str, str], prefix: str, servers_key: str) -> Connection:
+    """Read a connection from variables such as FLEET_ETCD_SERVERS and FLEET_ETCD_CAFILE."""
     ca, cert, key, user = (
         values.get(f"{prefix}ETCD_{name}", "").strip()
         for name in ("CAFILE", "CERTFILE", "KEYFILE", "USERNAME")
     )
     password = values.get(f"{prefix}ETCD_PASSWORD", "")
-    return Connection(split_urls(values.get(prefix + servers, "")), ca, cert, key, user, password)
+    return Connection(
+        split_urls(values.get(prefix + servers_key, "")), ca, cert, key, user, password
+    )
 
 
 def _secure_cluster() -> Connection | None:
@@ -116,10 +122,10 @@ def _secure_cluster() -> Connection | None:
 
 def _is_from_open_cluster(given: Connection, secure: Connection) -> bool:
     """Return whether settings still name the cluster as it was before it was secured."""
-    hosts = {host[0] for url in secure.endpoints if (host := _HOST.search(url))}
+    secure_hosts = {match[0] for url in secure.endpoints if (match := _HOST.search(url))}
+    plain_urls = (url for url in given.endpoints if url.startswith("http://"))
     return any(
-        url.startswith("http://") and (_LOOPBACK.search(url) or hosts & {*_HOST.findall(url)})
-        for url in given.endpoints
+        _LOOPBACK.search(url) or secure_hosts & set(_HOST.findall(url)) for url in plain_urls
     )
 
 
@@ -131,10 +137,11 @@ def _fleet(fleetd: Unit, socket: Unit) -> Connection | None:
         text = path.read_text("utf-8-sig", "replace")
     except OSError:
         text = ""
-    found = _connection(fleet_conf.variables(text, fleetd.environment), "FLEET_", "ETCD_SERVERS")
-    if found.endpoints:
-        return found
-    return replace(found, endpoints=(DEFAULT_URL,)) if fleetd.wanted or socket.wanted else None
+    variables = fleet_conf.variables(text, fleetd.environment)
+    connection = _connection(variables, prefix="FLEET_", servers_key="ETCD_SERVERS")
+    if connection.endpoints:
+        return connection
+    return replace(connection, endpoints=(DEFAULT_URL,)) if fleetd.wanted or socket.wanted else None
 
 
 def _member(etcd: LocalEtcd) -> Connection:

@@ -62,7 +62,8 @@ class EtcdLock:
 
     def read(self) -> Snapshot:
         """Return the current state."""
-        return self._read()[0]
+        snapshot, _ = self._read()
+        return snapshot
 
     def separate_semaphore(self, snapshot: Snapshot) -> Semaphore | None:
         """Return the original locksmith's semaphore, if this etcd keeps it apart from this one."""
@@ -104,9 +105,11 @@ class EtcdLock:
                 return _Change()
             unlocked = self._with(snapshot, snapshot.semaphore(self.group).unlock(me.machine))
             failures = {key: snapshot.values[key] for key in _failure_keys(snapshot, me.machine)}
+            # The machine's failures are written again so that they expire. That of the release
+            # which has now proved healthy is deleted.
             disproved = failures.keys() & {failure_key(me.machine, me.version)}
             values = {**unlocked.values, **failures, **dict.fromkeys(disproved)}
-            return _Change(values, frozenset(failures))
+            return _Change(values, expiring=frozenset(failures))
 
         self._change(decide)
 
@@ -124,7 +127,10 @@ class EtcdLock:
             key = failure_key(me.machine, me.version)
             if failed and (key not in snapshot.values or mine.state != me.state):
                 values[key] = replace(me, token="").encode()
-            return _Change({k: v for k, v in values.items() if snapshot.values.get(k) != v})
+            changed = {
+                name: value for name, value in values.items() if snapshot.values.get(name) != value
+            }
+            return _Change(changed)
 
         return self._find(self._change(decide), me) is not None
 
@@ -139,7 +145,11 @@ class EtcdLock:
 
     def lock(self, holder: Holder) -> None:
         """Add a holder on an operator's request. Raises SemaphoreError."""
-        self._change(lambda s: self._with(s, s.semaphore(self.group).lock(holder.machine), holder))
+
+        def decide(snapshot: Snapshot) -> _Change:
+            return self._with(snapshot, snapshot.semaphore(self.group).lock(holder.machine), holder)
+
+        self._change(decide)
 
     def unlock(self, name: str) -> None:
         """Remove a holder, given its machine ID or host name, and unblock the releases it failed.
@@ -151,18 +161,21 @@ class EtcdLock:
         def decide(snapshot: Snapshot) -> _Change:
             semaphore = snapshot.semaphore(self.group)
             machine = _resolve(name, (*snapshot.holders(self.group), *snapshot.failures()))
-            failures = dict.fromkeys(_failure_keys(snapshot, machine))
-            if failures and machine not in semaphore.holders:
-                return _Change(failures)
-            return _Change({**self._with(snapshot, semaphore.unlock(machine)).values, **failures})
+            deletions = dict.fromkeys(_failure_keys(snapshot, machine))
+            if deletions and machine not in semaphore.holders:
+                return _Change(deletions)
+            unlocked = self._with(snapshot, semaphore.unlock(machine))
+            return _Change({**unlocked.values, **deletions})
 
         self._change(decide)
 
     def set_maximum(self, maximum: int) -> int:
         """Set the number of slots, and return the previous number."""
-        before = self._change(
-            lambda s: self._with(s, s.semaphore(self.group).with_maximum(maximum))
-        )
+
+        def decide(snapshot: Snapshot) -> _Change:
+            return self._with(snapshot, snapshot.semaphore(self.group).with_maximum(maximum))
+
+        before = self._change(decide)
         return before.semaphore(self.group).maximum
 
     def command(self, *arguments: str) -> str:
@@ -171,8 +184,10 @@ class EtcdLock:
         return shlex.join(("locksmithctl", *group, *arguments))
 
     def _find(self, snapshot: Snapshot, me: Holder) -> Holder | None:
-        holders = snapshot.holders(self.group)
-        return next((h for h in holders if (h.machine, h.token) == (me.machine, me.token)), None)
+        for holder in snapshot.holders(self.group):
+            if holder.machine == me.machine and holder.token == me.token:
+                return holder
+        return None
 
     def _check_release(self, snapshot: Snapshot, me: Holder) -> None:
         """Refuse a release that another machine had to roll back."""
@@ -212,6 +227,7 @@ class EtcdLock:
         )
 
     def _with(self, snapshot: Snapshot, semaphore: Semaphore, *holders: Holder) -> _Change:
+        """Return the change that stores a semaphore and `holders`, and deletes unused holders."""
         return _Change(
             {
                 semaphore_key(self.group): semaphore.encode(),
@@ -228,6 +244,7 @@ class EtcdLock:
         return snapshot, result.header.revision
 
     def _earlier(self, key: str, revision: int) -> tuple[bytes, int] | None:
+        """Return a key's value and modification revision as of `revision`, or None if unknown."""
         from services.etcd.client import Get
 
         try:
@@ -245,6 +262,7 @@ class EtcdLock:
             if written:
                 return snapshot
             current, revision = self._read()
+            # If the response was lost, the current values show whether the write took effect.
             if written is None and all(
                 current.values.get(key) == value for key, value in change.values.items()
             ):
@@ -258,7 +276,8 @@ class EtcdLock:
 
         async def write(etcd: Client) -> bool | None:
             lease = (await etcd.leases.grant(FAILURE_TTL_S)).id if change.expiring else 0
-            unchanged = Compare.mod_revision(PREFIX, f"{PREFIX[:-1]}0").less(revision + 1)
+            prefix_end = f"{PREFIX[:-1]}0"  # PREFIX ends in "/", and "0" is the next character
+            unchanged = Compare.mod_revision(PREFIX, prefix_end).less(revision + 1)
             operations: list[Delete | Put] = [
                 Delete(key)
                 if value is None

@@ -35,12 +35,14 @@ def read(connection: Connection) -> Snapshot | None:
     """Return the state of the lock, through etcd's JSON gateway."""
     if connection.username:
         return None
+    prefix_end = f"{PREFIX[:-1]}0"  # PREFIX ends in "/", and "0" is the next character
     try:
-        found = _range(connection, key=base64(PREFIX), range_end=base64(f"{PREFIX[:-1]}0"))
+        entries = _range(connection, key=base64(PREFIX), range_end=base64(prefix_end))
     except _UNUSABLE:
         return None
-    snapshot = Snapshot({k: v[0] for k, v in found.items()}, {k: v[1] for k, v in found.items()})
-    return snapshot.without_stale_holders(partial(_earlier, connection))
+    values = {key: value for key, (value, _) in entries.items()}
+    revisions = {key: revision for key, (_, revision) in entries.items()}
+    return Snapshot(values, revisions).without_stale_holders(partial(_earlier, connection))
 
 
 def separate_semaphore(
@@ -57,11 +59,12 @@ def separate_semaphore(
         return state.values.get(key), state.revisions.get(key)
 
     try:
-        found = in_v2()
-        # The two also differ if somebody has written in between.
-        if found == in_v3(snapshot) or found == in_v3(reread()) or found != in_v2():
+        v2_entry = in_v2()
+        # The two also differ if somebody has written in between, so both are read again.
+        if v2_entry == in_v3(snapshot) or v2_entry == in_v3(reread()) or v2_entry != in_v2():
             return None
-        return Snapshot({key: found[0]}).semaphore(group)
+        value, _ = v2_entry
+        return Snapshot({key: value}).semaphore(group)
     except _UNUSABLE:
         return None
 
@@ -82,10 +85,10 @@ def _earlier(connection: Connection, key: str, revision: int) -> tuple[bytes, in
 
 
 def _range(connection: Connection, **request: object) -> dict[str, tuple[bytes, int]]:
-    found = _request(connection, "/v3/kv/range", request)
-    if "header" not in found:
+    response = _request(connection, "/v3/kv/range", request)
+    if "header" not in response:
         raise ValueError("the response is not etcd's")
-    return json_api.key_values(found)
+    return json_api.key_values(response)
 
 
 def _request(connection: Connection, target: str, body: Json | None = None) -> Json:

@@ -21,6 +21,7 @@ _STATUS_TIMEOUT_S = 3.0
 _CATCH_UP_S = 2.0
 """A member lags if it takes longer than this to apply what was committed when it was asked."""
 _POLL_S = 0.2
+_DISCARD_PORT = 9
 
 
 def find_local(etcd: EtcdSetup, lock: Connection | None) -> tuple[Connection, EtcdCluster] | None:
@@ -54,7 +55,8 @@ def survey(connection: Connection) -> EtcdCluster:
         local = status.header.member_id
         if status.is_learner:  # A learner does not serve the member list.
             problem = _problem(status, status.raft_index)
-            return EtcdCluster(local, status.leader, (Member(local, f"{local:x}", problem, True),))
+            learner = Member(local, f"{local:x}", problem, is_learner=True)
+            return EtcdCluster(local, status.leader, (learner,))
         members = await etcd.cluster.members(linearizable=False)
         if all(member.id != local for member in members):
             raise LockError("the local etcd member has been removed from its cluster")
@@ -91,8 +93,10 @@ def hand_over(connection: Connection, cluster: EtcdCluster, leaving: frozenset[i
 async def _probe_all(
     etcd: Client, members: Sequence[results.Member], local: int, leader: int
 ) -> EtcdCluster:
-    found = await asyncio.gather(*(_reach(etcd, member, member.id == local) for member in members))
-    committed = max((status.raft_index for _, status in found if status), default=0)
+    responses = await asyncio.gather(
+        *(_reach(etcd, member, member.id == local) for member in members)
+    )
+    committed = max((status.raft_index for _, status in responses if status), default=0)
 
     async def probe(member: results.Member, url: str, status: results.Status | None) -> Member:
         for _ in range(int(_CATCH_UP_S / _POLL_S)):
@@ -107,9 +111,9 @@ async def _probe_all(
         else:
             problem = _problem(status, committed)
         name = member.name or f"{member.id:x}"
-        return Member(member.id, name, problem, member.is_learner, status is None, url)
+        return Member(member.id, name, problem, member.is_learner, is_down=status is None, url=url)
 
-    probes = (probe(member, *reached) for member, reached in zip(members, found, strict=True))
+    probes = (probe(member, *reached) for member, reached in zip(members, responses, strict=True))
     return EtcdCluster(local, leader, tuple(await asyncio.gather(*probes)))
 
 
@@ -117,7 +121,9 @@ async def _reach(
     etcd: Client, member: results.Member, is_local: bool
 ) -> tuple[str, results.Status | None]:
     """Return the first URL at which a member responds, and its status."""
-    for url in ("", *member.client_urls) if is_local else member.client_urls:
+    # The empty URL stands for the client's own endpoint.
+    urls = ("", *member.client_urls) if is_local else member.client_urls
+    for url in urls:
         if status := await _status(etcd, url, member.id):
             return url, status
     return "", None
@@ -146,11 +152,12 @@ def _is_local(url: str) -> bool:
     """Return whether a URL's host is this machine. Connecting a UDP socket sends nothing."""
     try:
         for family, kind, _, _, address in socket.getaddrinfo(
-            urlsplit(url).hostname, 9, type=socket.SOCK_DGRAM
+            urlsplit(url).hostname, _DISCARD_PORT, type=socket.SOCK_DGRAM
         ):
             with socket.socket(family, kind) as probe:
                 probe.connect(address)
-                if probe.getsockname()[0] == address[0]:
+                source_address = probe.getsockname()[0]
+                if source_address == address[0]:
                     return True
     except (OSError, ValueError):
         return False

@@ -56,9 +56,12 @@ class RebootPreparation:
             return
 
         def admit(leaving: frozenset[int]) -> int:
-            found = self._check_quorum(leaving)
-            self._record(replace(self._planned, member=self._planned.member or found is not None))
-            return found[1].local if found else 0
+            local = self._check_quorum(leaving)
+            self._record(replace(self._planned, member=self._planned.member or local is not None))
+            if local is None:
+                return 0
+            _, cluster = local
+            return cluster.local
 
         before = reboot_record.load()
         version = self._planned.version
@@ -78,33 +81,35 @@ class RebootPreparation:
         fleet = fleet_drain.LocalMachine(self._planned.machine)
         try:
             cordoned = fleet.is_cordoned()
-            if cordoned is None:
+            if cordoned is None:  # the machine has not joined fleet's cluster
                 return
             if not cordoned:
                 self._record(replace(self._planned, cordoned=True))
-            left = fleet.drain(timeout)
+            unmoved = fleet.drain(timeout)
         except (LockError, FleetError) as error:
             if self._lock is not None:
                 raise LockError(error.message, error.hint) from error
             print(f"fleet's units were not drained: {error.message}", flush=True)
         else:
-            except_for = f", except for {', '.join(left)}" if left else ""
+            except_for = f", except for {', '.join(unmoved)}" if unmoved else ""
             print(f"fleet's units have moved to other machines{except_for}", flush=True)
 
     def confirm(self) -> None:
         """Check the lock and the quorum again, and hand over etcd's leadership."""
         leaving = self._lock.confirm(self._planned.holder()) if self._lock else frozenset()
-        if found := self._check_quorum(leaving):
+        if local := self._check_quorum(leaving):
             try:
-                member.hand_over(*found, leaving)
+                member.hand_over(*local, leaving)
             except LockError as error:  # etcd tries again when it is stopped.
                 print(f"etcd's leadership was not transferred: {error.message}", flush=True)
 
     def reboot(self) -> None:
         """Reboot the machine."""
         planned = self._planned
-        older = planned.version and parse_version(planned.version) < parse_version(planned.running)
-        if older and reboot_record.PATH.exists():
+        is_downgrade = planned.version and parse_version(planned.version) < parse_version(
+            planned.running
+        )
+        if is_downgrade and reboot_record.PATH.exists():
             downgrade.install(planned)
         check_inhibitors(UpdateError)
         release.REBOOTING.touch()
@@ -123,16 +128,17 @@ class RebootPreparation:
     ) -> tuple[Connection, quorum.EtcdCluster] | None:
         """Return the local member's cluster, or None if no member is running on this machine."""
         try:
-            found = member.find_local(self._etcd, _connection(self._lock))
+            local = member.find_local(self._etcd, _connection(self._lock))
         except LockError as error:
             if self._lock is None:  # Without a lock, only a known danger postpones the reboot.
                 return None
             raise RebootPostponedError(
                 f"etcd's quorum cannot be checked: {error.message}", error.hint
             ) from error
-        if found is not None:
-            quorum.check(found[1], leaving)
-        return found
+        if local is not None:
+            _, cluster = local
+            quorum.check(cluster, leaving)
+        return local
 
 
 @contextmanager
@@ -160,9 +166,9 @@ def preparing(
 
 def check_inhibitors(kind: type[UpdateError]) -> None:
     """Raise `kind` if a program inhibits the shutdown."""
-    if found := inhibitors.blocking():
+    if blockers := inhibitors.blocking():
         raise kind(
-            f"the shutdown is inhibited by {'; '.join(found)}",
+            f"the shutdown is inhibited by {'; '.join(blockers)}",
             "wait until that program has finished, or stop it",
         )
 
@@ -183,7 +189,7 @@ def plan(
         # A plain reboot does not clear a failed release.
         version=version or (earlier.version if earlier else ""),
         lock=lock or existing.lock,
-        earlier=earlier and replace(earlier, earlier=None),
+        earlier=replace(earlier, earlier=None) if earlier else None,
     )
 
 

@@ -59,10 +59,11 @@ def cancel(boot: str) -> None:
     try:
         _uncordon(current)
     finally:
+        # A lock that an earlier reboot still holds is kept.
         if current.lock is not None and (earlier is None or not _same(earlier.lock, current.lock)):
             _release(replace(current, version=""))
     downgrade.remove()
-    reboot_record.save(earlier and replace(earlier, cordoned=False))
+    reboot_record.save(replace(earlier, cordoned=False) if earlier else None)
 
 
 def finish(current: RebootRecord) -> None:
@@ -111,9 +112,8 @@ def _uncordon(current: RebootRecord) -> RebootRecord:
             raise LockError(error.message, error.hint) from error
         print("the machine takes fleet's units again", flush=True)
     current = replace(current, cordoned=False)
-    with contextlib.suppress(
-        RebootPostponedError
-    ):  # A full disk must not keep the lock from being released.
+    # A full disk must not keep the lock from being released.
+    with contextlib.suppress(RebootPostponedError):
         reboot_record.save(current)
     return current
 
@@ -130,13 +130,14 @@ def _rolled_back(current: RebootRecord) -> bool:
     except StrakeError:
         return True
     results = [entry.result for entry in history if str(entry.version) == current.version]
-    return Result.FAILED in results or results[-1:] != [Result.DROPPED]
+    was_dropped_last = bool(results) and results[-1] == Result.DROPPED
+    return Result.FAILED in results or not was_dropped_last
 
 
 def _block_abandoned(current: RebootRecord) -> None:
     """Block a release that was left for another one before the machine became healthy with it."""
     earlier = current.earlier
-    if earlier and earlier.version == current.running != current.version:
+    if earlier and earlier.version == current.running and current.running != current.version:
         reason = f"release {earlier.version} did not become healthy"
         _keep(replace(current, version=earlier.version), reason, failed=True)
 
@@ -167,8 +168,12 @@ def _unhealthy(current: RebootRecord) -> LockError | None:
 def _member_problem(current: RebootRecord) -> LockError | None:
     connection = current.lock.connection if isinstance(current.lock, EtcdLock) else None
     try:
-        found = member.find_local(discovery.discover(settings.load().values), connection)
-        problem = found[1].local_member.problem if found else "is not running"
+        local = member.find_local(discovery.discover(settings.load().values), connection)
+        if local:
+            _, cluster = local
+            problem = cluster.local_member.problem
+        else:
+            problem = "is not running"
     except StrakeError as error:
         problem = f"cannot be asked: {error.message}"
     return (
@@ -204,13 +209,15 @@ def _with_lock(current: RebootRecord, action: Callable[[Lock], T]) -> T:
         return action(taken)
     except LockError:
         config = settings.load()
-        moved = locks.configured(config, discovery.discover(config.values))
-        if type(moved) is not type(taken) or replace(moved, group=taken.group) == taken:
+        configured = locks.configured(config, discovery.discover(config.values))
+        # Another attempt makes sense only with the same kind of lock, reached in another way.
+        if type(configured) is not type(taken) or replace(configured, group=taken.group) == taken:
             raise
-    return action(replace(moved, group=taken.group))
+    return action(replace(configured, group=taken.group))
 
 
 def _same(one: Lock | None, other: Lock) -> bool:
+    """Return whether two locks are of the same kind and group."""
     return one is not None and (type(one), one.group) == (type(other), other.group)
 
 

@@ -144,18 +144,23 @@ class Snapshot:
         values = dict(self.values)
         for group in self._groups():
             key = semaphore_key(group)
-            machines = (_semaphore(self.values[key]) or Semaphore()).holders
-            described = {m: self.revisions.get(holder_key(group, m), 0) for m in machines}
-            oldest = min(filter(None, described.values()), default=0)
+            # The revision at which each holder's description was written, or 0 if it has none.
+            described_at = {
+                machine: self.revisions.get(holder_key(group, machine), 0)
+                for machine in _machines(self.values[key])
+            }
+            oldest = min(filter(None, described_at.values()), default=0)
             revision = self.revisions.get(key, 0)
+            # Go back through the document's versions, as far as the oldest description.
             for _ in range(_MAX_HISTORY):
                 if not 0 < oldest < revision or (before := earlier(key, revision - 1)) is None:
                     break
-                held = (_semaphore(before[0]) or Semaphore()).holders
-                for machine, written in described.items():
+                earlier_document, earlier_revision = before
+                held = _machines(earlier_document)
+                for machine, written in described_at.items():
                     if 0 < written < revision and machine not in held:
                         values[holder_key(group, machine)] = b""
-                revision = before[1]
+                revision = earlier_revision
         return replace(self, values=values)
 
     def semaphore(self, group: str) -> Semaphore:
@@ -181,9 +186,11 @@ class Snapshot:
         holders = (
             self._holder(group, machine)
             for group in self._groups()
-            for machine in (_semaphore(self.values[semaphore_key(group)]) or Semaphore()).holders
+            for machine in _machines(self.values[semaphore_key(group)])
         )
-        return frozenset(each.member for each in holders if each.member and each.token != token)
+        return frozenset(
+            holder.member for holder in holders if holder.member and holder.token != token
+        )
 
     def failures(self) -> tuple[Holder, ...]:
         """Return the machines that rolled back, each with the release that failed as `version`."""
@@ -196,14 +203,15 @@ class Snapshot:
     def unused_holder_keys(self, group: str, semaphore: Semaphore) -> list[str]:
         """Return the keys that describe machines which are not holders of `semaphore`."""
         used = {holder_key(group, machine) for machine in semaphore.holders}
-        return [k for k in self.values if k.startswith(holder_key(group, "")) and k not in used]
+        prefix = holder_key(group, "")
+        return [key for key in self.values if key.startswith(prefix) and key not in used]
 
     def _holder(self, group: str, machine: str) -> Holder:
         return _holder(machine, self.values.get(holder_key(group, machine), b""))
 
     def _groups(self) -> Iterator[str]:
         for key in self.values:
-            parts = key.removeprefix(PREFIX).split("/")
+            parts = key.removeprefix(PREFIX).split("/")  # such as groups/GROUP/semaphore
             group = unquote_plus(parts[1]) if len(parts) == 3 else ""
             if key == semaphore_key(group):
                 yield group
@@ -246,6 +254,11 @@ def _semaphore(value: bytes) -> Semaphore | None:
     if not all(isinstance(holder, str) for holder in holders):
         return None
     return Semaphore(available, maximum, tuple(sorted(holders)))
+
+
+def _machines(value: bytes) -> tuple[str, ...]:
+    """Return the holders in a semaphore's document, or none if it is invalid."""
+    return (_semaphore(value) or Semaphore()).holders
 
 
 def _holder(machine: str, value: bytes) -> Holder:

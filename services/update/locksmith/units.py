@@ -55,20 +55,22 @@ def from_properties(properties: Mapping[str, str]) -> Unit:
     """Interpret what `systemctl show` says about one unit, and read its environment files."""
     if properties.get("LoadState") != "loaded":
         return Unit()
-    environment = dict(
-        word.partition("=")[::2] for word in _words(properties.get("Environment", ""))
-    )
+    environment = {}
+    for assignment in _words(properties.get("Environment", "")):
+        name, _, value = assignment.partition("=")
+        environment[name] = value
+    # A line is like `/etc/etcd.env (ignore_errors=yes)`.
     for line in properties.get("EnvironmentFiles", "").splitlines():
         environment |= _read_variables(Path(line.rpartition(" (")[0]))
-    last = properties.get("ExecStart", "").rpartition("\n")[2]
-    command = last.partition("argv[]=")[2].partition(" ; ")[0]
-    command = _VARIABLE.sub(lambda found: environment.get(found[1] or found[2], ""), command)
+    # A line is like `{ path=/usr/bin/etcd ; argv[]=/usr/bin/etcd $OPTS ; ignore_errors=no ; … }`.
+    last_line = properties.get("ExecStart", "").rpartition("\n")[2]
+    command = last_line.partition("argv[]=")[2].partition(" ; ")[0]
+    command = _VARIABLE.sub(lambda match: environment.get(match[1] or match[2], ""), command)
     state = properties.get("ActiveState", "inactive")
     enabled = properties.get("UnitFileState", "").startswith("enabled")
     # One config for a whole cluster can enable etcd everywhere, and limit it with ConditionHost=.
-    skipped = properties.get("ConditionResult") == "no" and (
-        properties.get("ConditionTimestampMonotonic", "0") != "0"
-    )
+    conditions_checked = properties.get("ConditionTimestampMonotonic", "0") != "0"
+    skipped = conditions_checked and properties.get("ConditionResult") == "no"
     return Unit(
         loaded=True,
         active=state in ("active", "reloading"),

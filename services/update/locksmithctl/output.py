@@ -31,10 +31,15 @@ def as_text(snapshot: Snapshot, group: str, now: datetime.datetime) -> str:
     holders = snapshot.holders(group)
     parts = [f"Available: {semaphore.available}\nMax: {semaphore.maximum}"]
     if holders:
-        rows = [(h.machine, h.hostname, _age(h, now), h.state) for h in holders]
+        rows = [
+            (holder.machine, holder.hostname, _age(holder, now), holder.state) for holder in holders
+        ]
         parts.append(_table(("MACHINE ID", "HOST", "AGE", "STATE"), rows))
     if failures := snapshot.failures():
-        rows = [(f.version, f.hostname, _age(f, now), f.machine) for f in failures]
+        rows = [
+            (failure.version, failure.hostname, _age(failure, now), failure.machine)
+            for failure in failures
+        ]
         parts.append(_table(("BLOCKED RELEASE", "FAILED ON", "AGE", "MACHINE"), rows))
     return "\n\n".join(parts)
 

@@ -32,20 +32,20 @@ def reboot_now(call: Invocation) -> Result:
         raise CommandError("Must be root to initiate reboot.")
     if not target_lock.on_machine():
         return _reboot_other_host(call)
-    for ending in (signal.SIGHUP, signal.SIGTERM):  # They release the lock, as Ctrl-C does.
-        signal.signal(ending, signal.default_int_handler)
+    for signal_number in (signal.SIGHUP, signal.SIGTERM):  # They release the lock, as Ctrl-C does.
+        signal.signal(signal_number, signal.default_int_handler)
     config = settings.load()
     etcd = discovery.discover(config.values)
     target = target_lock.choose(call, own_group=True)
-    needed: Lock | None = target
+    lock_to_take: Lock | None = target
     if isinstance(target, EtcdLock):
-        expected = call.connection.endpoints or etcd.cluster or locks.choose(config, etcd)
-        if not expected and not target.connection.is_listening():
+        is_configured = call.connection.endpoints or etcd.cluster or locks.choose(config, etcd)
+        if not is_configured and not target.connection.is_listening():
             print("etcd is neither configured nor running, so no lock is taken", file=sys.stderr)
-            needed = None
+            lock_to_take = None
         elif _is_held_by_hand(target):
             print("The lock was taken by hand, and stays held until unlock", file=sys.stderr)
-            needed = None
+            lock_to_take = None
     pending = reboot_schedule.pending_reboot(agent_status.load())
     version = pending.version if pending else ""
     if not any(hooks.hooks(hooks.DRAIN)):
@@ -53,7 +53,7 @@ def reboot_now(call: Invocation) -> Result:
     with (
         _taking_over(),
         contextlib.redirect_stdout(sys.stderr),  # stdout is for the result.
-        preparation.preparing(needed, etcd, boot.running(), version, boot_id()) as prepared,
+        preparation.preparing(lock_to_take, etcd, boot.running(), version, boot_id()) as prepared,
     ):
         prepared.drain()
         hooks.drain(hooks.DRAIN)
@@ -79,7 +79,8 @@ def send_need_reboot(call: Invocation) -> Result:
 def _is_held_by_hand(target: EtcdLock) -> bool:
     mine = (machine_id.read(), socket.gethostname(), BY_HAND)
     return any(
-        (h.machine, h.hostname, h.state) == mine for h in target.read().holders(target.group)
+        (holder.machine, holder.hostname, holder.state) == mine
+        for holder in target.read().holders(target.group)
     )
 
 

@@ -28,10 +28,13 @@ def lock(call: Invocation) -> Result:
         replace(target, client=machine).pre_reboot()
     else:
         http_reads.check_free(target_lock.warn_if_separate(target, target.read()))
-        name = socket.gethostname()
+        hostname = socket.gethostname()
         is_own = not call.arguments or (target_lock.on_machine() and machine == machine_id.read())
-        state = BY_HAND if is_own else f"{BY_HAND} from {name}"
-        target.lock(Holder(machine, name if is_own else "", utc_now(), state, os.urandom(16).hex()))
+        state = BY_HAND if is_own else f"{BY_HAND} from {hostname}"
+        holder = Holder(
+            machine, hostname if is_own else "", utc_now(), state, token=os.urandom(16).hex()
+        )
+        target.lock(holder)
     return {"group": target.group, "locked": machine}, ""
 
 

@@ -28,21 +28,28 @@ def on_machine() -> bool:
 
 
 def choose(call: Invocation, *, own_group: bool = False) -> Lock:
-    """Return the lock to act on. As in locksmith, the default group is used if none is given."""
+    """Return the lock to act on. As in locksmith, the default group is used if none is given.
+
+    With `own_group`, the group in the machine's settings is used instead of the default group.
+    """
     given = call.connection
     group = call.group
-    found: Lock = EtcdLock(Connection())
+    machine_lock: Lock = EtcdLock(Connection())
     if on_machine() and (own_group or not given.endpoints):
-        found = import_module(_MACHINE_LOCK).configured()
-    if not isinstance(found, EtcdLock) and not given.endpoints:
-        return replace(found, group=group or found.group)
-    base = found.connection if isinstance(found, EtcdLock) and not given.endpoints else Connection()
-    if group is None and isinstance(found, EtcdLock) and found.group:
+        machine_lock = import_module(_MACHINE_LOCK).configured()
+    if not isinstance(machine_lock, EtcdLock) and not given.endpoints:  # a FleetLock server
+        return replace(machine_lock, group=group or machine_lock.group)
+    base = (
+        machine_lock.connection
+        if isinstance(machine_lock, EtcdLock) and not given.endpoints
+        else Connection()
+    )
+    if group is None and isinstance(machine_lock, EtcdLock) and machine_lock.group:
         if own_group:
-            group = found.group
+            group = machine_lock.group
         else:
             print(
-                f"This is the default group. For this machine's: --group {found.group}",
+                f"This is the default group. For this machine's: --group {machine_lock.group}",
                 file=sys.stderr,
             )
     target = EtcdLock(overridden(base, given), group or "")
@@ -67,8 +74,8 @@ def semaphore(call: Invocation) -> EtcdLock:
 
 def warn_if_separate(target: EtcdLock, snapshot: Snapshot) -> Semaphore | None:
     """Return the original locksmith's semaphore, and say so, if etcd keeps it apart."""
-    found = target.separate_semaphore(snapshot)
-    if found is not None:
-        held = f"; it is held by {', '.join(found.holders)}" if found.holders else ""
+    separate = target.separate_semaphore(snapshot)
+    if separate is not None:
+        held = f"; it is held by {', '.join(separate.holders)}" if separate.holders else ""
         print(f"warning: {http_reads.SEPARATE}{held}", file=sys.stderr)
-    return found
+    return separate

@@ -109,20 +109,22 @@ class BootDisk:
     def next_boot_version(self) -> Version | None:
         """The version in the inactive slot, if it boots next."""
         disk = self.read_disk_state()
-        first = slots.boot_order(disk.entries)[:1]
-        return next(
-            (entry.version for entry in first if entry.partition == disk.inactive.partition), None
-        )
+        order = slots.boot_order(disk.entries)
+        if order and order[0].partition == disk.inactive.partition:
+            return order[0].version
+        return None
 
     def read_disk_state(self) -> slots.Disk:
         """Read the current state of the partition table and the ESP."""
-        found = read_slots(self._paths.disk)
-        if len(found) != 2 or all(slot.partition != self.running.partition for slot in found):
+        root_slots = read_slots(self._paths.disk)
+        if len(root_slots) != 2 or all(
+            slot.partition != self.running.partition for slot in root_slots
+        ):
             raise _no_slots()
         stats = os.statvfs(self._paths.esp)
         free = stats.f_bavail * stats.f_frsize
         entries = tuple(read_entries(self._paths.esp))
-        return slots.Disk(self.running.partition, found, entries, free)
+        return slots.Disk(self.running.partition, root_slots, entries, free)
 
     def apply(self, step: slots.Step, kernel: Path, write: Write) -> None:
         """Apply one step and sync it to disk.
@@ -263,7 +265,7 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
 
 
 def _update_mirror() -> None:
-    """The agent's sandbox cannot mount the other ESPs, so a unit does the work."""
+    """Update the other disks through a unit, as the agent's sandbox cannot mount their ESPs."""
     if systemctl.run("start", _MIRROR_UNIT, check=False).returncode:
         raise UpdateError(
             "the change has not reached the other disks of the mirror",
