@@ -167,8 +167,9 @@ class Call(Stream):
 
     def _watch_deadline(self, timeout: float) -> None:
         dispatcher = self.context.dispatcher
-        self.deadline = at = dispatcher.now + timeout
-        dispatcher.watch_deadline(self, at)
+        deadline = dispatcher.now + timeout
+        self.deadline = deadline
+        dispatcher.watch_deadline(self, deadline)
 
     def _clear_deadline(self) -> None:
         if self.deadline is not None:
@@ -219,7 +220,8 @@ class UnaryCall(Call):
         # Hot path: set all fields here to save the calls of the base classes' `__init__`.
         self.sid = sid
         self.content_length = target.headers.content_length
-        self.receiving = self.active = True
+        self.receiving = True
+        self.active = True
         self.context = context
         self.route = target.route
         self.deadline = None
@@ -268,6 +270,8 @@ class UnaryCall(Call):
         self.active = False
 
     def received(self, payload: bytes, ended: bool) -> None:
+        # The fast path: the payload is exactly one uncompressed message. Its prefix has one byte
+        # for the compressed flag, and four for the length.
         if (
             ended
             and self._assembler is None
@@ -307,7 +311,8 @@ class UnaryCall(Call):
         assembler = self._assembler
         if assembler is None:
             limit = self.context.dispatcher.limits.message
-            assembler = self._assembler = grpc.Assembler(limit, self.route.gzip)
+            assembler = grpc.Assembler(limit, self.route.gzip)
+            self._assembler = assembler
         try:
             for message, size in assembler.feed(payload):
                 self._set_request(message, size)

@@ -45,7 +45,8 @@ def _san_matches(kind: str, name: str, host: str) -> bool:
     if kind == "DNS":
         name = name.lower()
         host = host.lower()
-        return name == host or (name.startswith("*.") and name[1:] == host[host.find(".") :])
+        after_first_label = host[host.find(".") :]
+        return name == host or (name.startswith("*.") and name[1:] == after_first_label)
     if kind != "IP Address":
         return False
     try:

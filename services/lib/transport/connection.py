@@ -13,6 +13,7 @@ to `FloodGuard` and request routing to `Router`.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from services.lib.transport import frames
 from services.lib.transport.errors import (
@@ -39,6 +40,8 @@ from services.lib.transport.sender import Sender
 from services.lib.transport.stream_context import StreamContext
 from services.lib.transport.streams import Stream
 
+_FRAME_HEADER_BYTES: Final = 9
+_PRIORITY_BYTES: Final = 5
 _MAX_CACHED_BLOCK = 2048
 _GRACEFUL = b"graceful"
 _KEEPALIVE = b"keepaliv"
@@ -55,7 +58,8 @@ class Connection:
         """The time of the last `receive`."""
         self.closed = False
         """Whether the connection is closed. `data_to_send` may still return final output."""
-        self.limits = limits = dispatcher.limits
+        limits = dispatcher.limits
+        self.limits = limits
         self.sender = Sender(limits, wake, dispatcher.call_shortly, self._on_ended)
         self.windows = ReceiveWindows(limits, self.sender)
         self._router = router
@@ -75,6 +79,7 @@ class Connection:
         self._settings_received = False
         self._draining = False
         self._accept_up_to = frames.MAX_STREAM_ID
+        """The highest stream ID that is served. The final GOAWAY lowers it."""
         self._last_ping = now
         settings = (
             (frames.MAX_CONCURRENT_STREAMS, limits.streams),
@@ -109,7 +114,8 @@ class Connection:
         policy = self.limits.keepalive
         if not policy.interval or self.closed:
             return False
-        if self._last_ping <= self.now:
+        is_ping_answered = self._last_ping <= self.now
+        if is_ping_answered:
             if now - self.now >= policy.interval:
                 self._last_ping = now
                 self.sender.emit(frames.ping(_KEEPALIVE))
@@ -170,34 +176,36 @@ class Connection:
     def _process_frames(self, buffer: bytes) -> int:
         """Process all complete frames in `buffer`, and return the number of bytes consumed."""
         size = len(buffer)
-        at = body = 0
+        offset = 0
+        data_bytes = 0
         if not self._preface_received:
-            at = self._read_preface(buffer)
-            if not at:
+            offset = self._read_preface(buffer)
+            if not offset:
                 return 0
         unpack = frames.FRAME_HEADER.unpack_from
         sender = self.sender
-        blocks = self._targets_by_block
+        known_targets = self._targets_by_block
         bodies = self.windows.bodies
         streams = sender.streams
         max_streams = self.limits.streams
         window = self.limits.stream_window
         max_sid = frames.MAX_STREAM_ID
-        while size - at >= 9:
-            word, flags, sid = unpack(buffer, at)
-            length = word >> 8
-            start = at + 9
-            at = start + length
+        while size - offset >= _FRAME_HEADER_BYTES:
+            length_and_kind, flags, sid = unpack(buffer, offset)
+            length = length_and_kind >> 8
+            payload_start = offset + _FRAME_HEADER_BYTES
+            offset = payload_start + length
             if length > frames.MIN_FRAME:
                 raise Http2ConnectionError(
                     ErrorCode.FRAME_SIZE_ERROR, "frame exceeds MAX_FRAME_SIZE"
                 )
-            if at > size:
-                at = start - 9
+            if offset > size:
+                offset = payload_start - _FRAME_HEADER_BYTES  # The frame is incomplete.
                 break
-            kind = word & 255
+            kind = length_and_kind & 0xFF
             if self._partial is None:
                 if kind == DATA and flags == END_STREAM and length:
+                    # Fast path: a request's whole body in one frame.
                     stream = streams.get(sid)
                     if (
                         stream is not None
@@ -206,11 +214,12 @@ class Connection:
                         and (stream.content_length < 0 or stream.content_length == length)
                         and (not bodies or sid not in bodies)
                     ):
-                        body += length
-                        stream.received(buffer[start:at], True)
+                        data_bytes += length
+                        stream.received(buffer[payload_start:offset], ended=True)
                         continue
                 elif kind == HEADERS and flags == END_HEADERS and sid & 1:
-                    target = blocks.get(buffer[start:at])
+                    # Fast path: a new stream whose header block has been seen before.
+                    target = known_targets.get(buffer[payload_start:offset])
                     if (
                         target is not None
                         and self._last_sid < sid <= max_sid
@@ -222,16 +231,18 @@ class Connection:
                         stream = target.stream_factory(self._context, sid, target)
                         sender.add(stream)
                         if stream.eager:
-                            stream.opened(False)
+                            stream.opened(ended=False)
                         continue
             if kind == DATA:
-                body += length
+                data_bytes += length
             try:
-                self._process_frame(kind, flags, sid & frames.MAX_STREAM_ID, buffer[start:at])
+                self._process_frame(
+                    kind, flags, sid & frames.MAX_STREAM_ID, buffer[payload_start:offset]
+                )
             except Http2StreamError as error:
                 self._reset_stream(error)
-        self.windows.charge_connection(body)
-        return at
+        self.windows.charge_connection(data_bytes)
+        return offset
 
     def _read_preface(self, buffer: bytes) -> int:
         expected = frames.PREFACE
@@ -257,7 +268,8 @@ class Connection:
 
     def _count_control_frame(self) -> None:
         """Count a frame that carries no request data against the control frame rate limit."""
-        self._guard.control_frame(self.now, (self._last_sid >> 1) + self.sender.data_frames)
+        requests = self._last_sid >> 1  # Clients use only odd stream IDs.
+        self._guard.control_frame(self.now, requests + self.sender.data_frames)
 
     def _on_data(self, flags: int, sid: int, payload: bytes) -> None:
         self._check_not_idle(sid, "DATA")
@@ -283,12 +295,12 @@ class Connection:
             raise Http2ConnectionError(ErrorCode.PROTOCOL_ERROR, "HEADERS with an even stream ID")
         block = frames.unpad(payload, flags)
         if flags & frames.PRIORITY_FLAG:
-            if len(block) < 5:
+            if len(block) < _PRIORITY_BYTES:
                 raise Http2ConnectionError(
                     ErrorCode.FRAME_SIZE_ERROR, "HEADERS priority is truncated"
                 )
             self._check_dependency(sid, block)
-            block = block[5:]
+            block = block[_PRIORITY_BYTES:]
         if not flags & END_HEADERS:
             self._partial = (sid, flags, bytearray(block))
             self._partial_frames = 0
@@ -298,7 +310,7 @@ class Connection:
     def _on_continuation(self, flags: int, sid: int, payload: bytes) -> None:
         if self._partial is None or self._partial[0] != sid:
             raise Http2ConnectionError(ErrorCode.PROTOCOL_ERROR, "unexpected CONTINUATION")
-        _, first, block = self._partial
+        _, first_flags, block = self._partial
         block += payload
         self._partial_frames += 1
         limits = self.limits
@@ -306,7 +318,7 @@ class Connection:
             raise Http2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "header block too long")
         if flags & END_HEADERS:
             self._partial = None
-            self._on_block(first, sid, bytes(block))
+            self._on_block(first_flags, sid, bytes(block))
 
     def _on_block(self, flags: int, sid: int, block: bytes) -> None:
         """Process a complete header block.
@@ -368,8 +380,8 @@ class Connection:
                 check_field(name, value)
         except MalformedRequest as error:
             raise Http2StreamError(sid, ErrorCode.PROTOCOL_ERROR, error.message) from None
-        self.windows.charge_stream(stream, 0, 0, True)
-        stream.received(b"", True)
+        self.windows.charge_stream(stream, 0, 0, ended=True)
+        stream.received(b"", ended=True)
 
     def _open(self, sid: int, target: RouteTarget, ended: bool) -> None:
         """Open a stream, unless the connection is draining or over its limits."""
@@ -395,7 +407,7 @@ class Connection:
     def _drop(self, stream: Stream, code: int) -> None:
         """Abort a stream, and discard its queued output and its flow-control state."""
         self.sender.drop(stream.sid)
-        self.windows.forget(stream.sid, False)
+        self.windows.forget(stream.sid, receiving=False)
         stream.aborted(code)
 
     def _reset_stream(self, error: Http2StreamError) -> None:
@@ -404,7 +416,7 @@ class Connection:
         stream = self.sender.streams.get(error.sid)
         if stream is not None:
             self._drop(stream, error.code)
-        self.windows.forget(error.sid, True)
+        self.windows.forget(error.sid, receiving=True)
         self._guard.reset(self.now)
 
     def _check_not_idle(self, sid: int, frame_type: str) -> None:
@@ -435,6 +447,7 @@ class Connection:
         # gRPC's C core enforces the old window, and a call that overruns it hangs.
         self.sender.emit(frames.SETTINGS_ACK)
         if window >= 0:
+            # A new window visits the open streams, so it costs one more frame for each 256 of them.
             for _ in range(len(self.sender.streams) >> 8):
                 self._count_control_frame()
             self.sender.set_initial_window(window)
@@ -449,7 +462,8 @@ class Connection:
                 self.finish_drain()
             return
         sender = self.sender
-        responses = (self._last_sid >> 1) - len(sender.streams) + sender.data_frames
+        completed_streams = (self._last_sid >> 1) - len(sender.streams)
+        responses = completed_streams + sender.data_frames
         self._guard.ping(self.now, bool(sender.streams), responses)
         # grpc-go clients send a PING with most calls. Delay the ACK so that it can share a write
         # with the response.
@@ -489,7 +503,7 @@ class Connection:
     def _on_priority(self, flags: int, sid: int, payload: bytes) -> None:
         if not sid:
             raise Http2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
-        if len(payload) != 5:
+        if len(payload) != _PRIORITY_BYTES:
             raise Http2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "PRIORITY is not five bytes")
         self._check_dependency(sid, payload)
 

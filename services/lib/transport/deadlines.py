@@ -29,11 +29,12 @@ class Deadlines:
 
     def discard(self, call: Stream, at: float) -> None:
         """Remove a call that was added with the deadline `at`, if it is present."""
-        calls = self._buckets.get(int(at / RESOLUTION) + 1)
+        bucket = int(at / RESOLUTION) + 1
+        calls = self._buckets.get(bucket)
         if calls is not None:
             calls.pop(call, None)
             if not calls:
-                del self._buckets[int(at / RESOLUTION) + 1]
+                del self._buckets[bucket]
 
     def expired(self, now: float) -> list[Stream]:
         """Remove and return the calls whose deadline has passed at `now`."""

@@ -65,7 +65,8 @@ def _features(output: Iterable[Frame]) -> Iterator[str]:
     """Yield the frame types, error codes and error messages in `output`."""
     for frame in output:
         if frame.kind == frames.GOAWAY:
-            yield f"goaway {_NUMBER.sub(b'', frame.payload[4:])!r}"
+            code_and_message = frame.payload[4:]  # After the last stream ID.
+            yield f"goaway {_NUMBER.sub(b'', code_and_message)!r}"
         elif frame.kind == frames.RST_STREAM:
             yield f"reset {frame.code}"
         elif frame.kind in (frames.HEADERS, frames.WINDOW_UPDATE):
@@ -97,24 +98,25 @@ TARGETS: dict[str, Callable[[bytes], Features]] = {"h2": run_h2, "http1": run_ht
 
 def mutate(data: bytes, others: list[bytes], rng: random.Random) -> bytes:
     """Apply one mutation: replace, delete, repeat or splice bytes, or append a random frame."""
-    at = rng.randrange(len(data) + 1)
-    to = min(len(data), at + rng.randrange(1, 40))
+    start = rng.randrange(len(data) + 1)
+    end = min(len(data), start + rng.randrange(1, 40))
     choice = rng.randrange(6)
-    if choice == 0 and at < len(data):
-        return data[:at] + bytes((rng.randrange(256),)) + data[at + 1 :]
-    if choice == 1:
-        return data[:at] + data[to:]
-    if choice == 2:
-        return data[:to] + data[at:to] * rng.randrange(1, 8) + data[to:]
-    if choice == 3:
+    if choice == 0 and start < len(data):  # Replace a byte.
+        return data[:start] + bytes((rng.randrange(256),)) + data[start + 1 :]
+    if choice == 1:  # Delete.
+        return data[:start] + data[end:]
+    if choice == 2:  # Repeat.
+        return data[:end] + data[start:end] * rng.randrange(1, 8) + data[end:]
+    if choice == 3:  # Splice.
         other = rng.choice(others)
-        return data[:at] + other[rng.randrange(len(other) + 1) :]
-    if choice == 4:
+        return data[:start] + other[rng.randrange(len(other) + 1) :]
+    if choice == 4:  # Append a random frame.
         payload = rng.randbytes(rng.choice((0, 1, 4, 5, 6, 8, 20)))
         kind = rng.randrange(11)
         flags = rng.choice((0, 1, 4, 5, 8, 13, 37))
         return data + frames.frame(kind, flags, rng.randrange(8), payload)
-    return data + rng.choice(others)[len(frames.PREFACE) + 9 :]
+    # Append another input, without its preface and the header of its first frame.
+    return data + rng.choice(others)[len(frames.PREFACE) + frames.FRAME_HEADER.size :]
 
 
 def fuzz(name: str, seconds: float, seed: int) -> int:
@@ -124,7 +126,7 @@ def fuzz(name: str, seconds: float, seed: int) -> int:
     inputs = [path.read_bytes() for path in sorted(directory.iterdir())]
     seen = {feature for data in inputs for feature in run(data)}
     rng = random.Random(seed)
-    found = 0
+    added = 0
     until = time.monotonic() + seconds
     while time.monotonic() < until:
         data = rng.choice(inputs)
@@ -134,9 +136,9 @@ def fuzz(name: str, seconds: float, seed: int) -> int:
         if not features <= seen:
             seen |= features
             inputs.append(data)
-            found += 1
+            added += 1
             (directory / hashlib.sha256(data).hexdigest()[:16]).write_bytes(data)
-    return found
+    return added
 
 
 def main() -> None:

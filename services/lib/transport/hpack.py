@@ -9,6 +9,7 @@ block can be reused for as long as `Encoder.version` is unchanged.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from services.lib.transport import huffman
 from services.lib.transport.errors import HeaderListTooLarge, HpackError
@@ -29,6 +30,18 @@ BOMB_FACTOR = 4
 _INTEGER_SHIFT = 28
 """An integer may have at most five bytes after its prefix. Longer encodings are rejected."""
 
+# The highest set bit of a field's first byte says how it is represented (section 6). The bits below
+# it are the prefix of an integer. With none of these, the field is a literal that is not indexed.
+_INDEXED: Final = 0x80
+_LITERAL_TO_INDEX: Final = 0x40
+_SIZE_UPDATE: Final = 0x20
+
+_HUFFMAN_CODED: Final = 0x80
+"""In the first byte of a string."""
+_MORE_BYTES: Final = 0x80
+"""In a byte of an integer after its prefix. The other seven bits are part of the value."""
+_LOW_7_BITS: Final = 0x7F
+
 
 def decode_integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
     """Decode the integer with a `bits`-bit prefix at offset `at`. Return it and the next offset.
@@ -46,8 +59,8 @@ def decode_integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
         while True:
             byte = block[at]
             at += 1
-            value += (byte & 127) << shift
-            if byte < 128:
+            value += (byte & _LOW_7_BITS) << shift
+            if not byte & _MORE_BYTES:
                 break
             shift += 7
             if shift > _INTEGER_SHIFT:
@@ -66,8 +79,8 @@ def encode_integer(value: int, bits: int, first: int = 0) -> bytes:
         return bytes((first | value,))
     out = bytearray((first | mask,))
     value -= mask
-    while value > 127:
-        out.append(value & 127 | 128)
+    while value > _LOW_7_BITS:
+        out.append((value & _LOW_7_BITS) | _MORE_BYTES)
         value >>= 7
     out.append(value)
     return bytes(out)
@@ -95,40 +108,40 @@ class Decoder:
         table = self._table
         entries = self._table.entries
         fields: list[Field] = []
-        total = 0
+        list_bytes = 0
         limit = self._list_limit
         at = 0
         end = len(block)
         self.table_changed = False
         while at < end:
             first = block[at]
-            if first & 128:
-                index = first & 127
+            if first & _INDEXED:
+                index = first & _LOW_7_BITS
                 at += 1
-                if index == 127:
-                    index, at = decode_integer(block, at - 1, 7)
+                if index == _LOW_7_BITS:  # The index continues in further bytes.
+                    index, at = decode_integer(block, at - 1, bits=7)
                 if 0 < index <= STATIC_SIZE:
                     field = STATIC[index - 1]
                 elif 0 < index <= STATIC_SIZE + len(entries):
                     field = entries[STATIC_SIZE - index]
                 else:
                     raise HpackError(f"index {index} is not in the table")
-            elif first & 64:
-                field, at = self._literal(block, at, 6)
+            elif first & _LITERAL_TO_INDEX:
+                field, at = self._literal(block, at, bits=6)
                 table.add(field)
                 self.table_changed = True
-            elif first & 32:
-                at = self._resize(block, at, bool(fields))
+            elif first & _SIZE_UPDATE:
+                at = self._resize(block, at, late=bool(fields))
                 continue
             else:
-                field, at = self._literal(block, at, 4)
-            total += len(field[0]) + len(field[1]) + ENTRY_OVERHEAD
-            if total <= limit:
+                field, at = self._literal(block, at, bits=4)
+            list_bytes += len(field[0]) + len(field[1]) + ENTRY_OVERHEAD
+            if list_bytes <= limit:
                 fields.append(field)
-            elif total > limit * BOMB_FACTOR:
+            elif list_bytes > limit * BOMB_FACTOR:
                 raise HpackError("header list far above the limit")
-        if total > limit:
-            raise HeaderListTooLarge(f"header list of {total} bytes is above {limit}")
+        if list_bytes > limit:
+            raise HeaderListTooLarge(f"header list of {list_bytes} bytes is above {limit}")
         return tuple(fields)
 
     def _literal(self, block: bytes, at: int, bits: int) -> tuple[Field, int]:
@@ -151,8 +164,8 @@ class Decoder:
     def _string(self, block: bytes, at: int) -> tuple[bytes, int]:
         if at >= len(block):
             raise HpackError("header block ends before a string")
-        huffman_coded = block[at] & 128
-        length, at = decode_integer(block, at, 7)
+        huffman_coded = block[at] & _HUFFMAN_CODED
+        length, at = decode_integer(block, at, bits=7)
         end = at + length
         if end > len(block):
             raise HpackError("header block ends inside a string")
@@ -162,7 +175,7 @@ class Decoder:
     def _resize(self, block: bytes, at: int, late: bool) -> int:
         if late:
             raise HpackError("table size update after a field")
-        size, at = decode_integer(block, at, 5)
+        size, at = decode_integer(block, at, bits=5)
         if size > self._max_table_size:
             raise HpackError(f"table size {size} is above {self._max_table_size}")
         self._table.resize(size)
@@ -183,6 +196,7 @@ class Encoder:
         self._table = DynamicTable(DEFAULT_SIZE)
         self._indexable = indexable
         self._pending: list[int] = []
+        """The table sizes to announce: the smallest since the last block, and the final one."""
         self.version = 0
         """A counter that grows with every table change, including a pending size update."""
 
@@ -207,7 +221,7 @@ class Encoder:
         out = bytearray()
         if self._pending:
             for size in dict.fromkeys(self._pending):
-                out += encode_integer(size, 5, 32)
+                out += encode_integer(size, 5, _SIZE_UPDATE)
                 self._table.resize(size)
             self._pending = []
             self.version += 1
@@ -218,13 +232,13 @@ class Encoder:
     def _field(self, field: Field) -> bytes:
         index = STATIC_FIELD.get(field) or self._table.find(field)
         if index:
-            return encode_integer(index, 7, 128)
+            return encode_integer(index, 7, _INDEXED)
         name, value = field
         if self._should_index(field):
             self._table.add(field)
             self.version += 1
             bits = 6
-            first = 64
+            first = _LITERAL_TO_INDEX
         else:
             bits = 4
             first = 0
@@ -242,7 +256,7 @@ class Encoder:
         for text in texts:
             if huffman.encoded_length(text) < len(text):
                 huffman_coded = huffman.encode(text)
-                out += encode_integer(len(huffman_coded), 7, 128) + huffman_coded
+                out += encode_integer(len(huffman_coded), 7, _HUFFMAN_CODED) + huffman_coded
             else:
                 out += encode_integer(len(text), 7) + text
         return out

@@ -70,9 +70,9 @@ class DynamicTable:
 
     def find(self, field: Field) -> int:
         """Return the HPACK index of `field`, or 0 if it is not in the table."""
-        for back, entry in enumerate(reversed(self.entries), STATIC_SIZE + 1):
+        for index, entry in enumerate(reversed(self.entries), STATIC_SIZE + 1):
             if entry == field:
-                return back
+                return index
         return 0
 
     def _evict(self) -> None:

@@ -17,6 +17,8 @@ from services.lib.transport.limits import Limits
 _BLANK_LINE: Final = re.compile(rb"\n\r?\n")
 _CHUNK_SIZE: Final = re.compile(rb"([0-9A-Fa-f]*)[ \t]*(;[^\0-\x08\x0a-\x1f\x7f]*)?")
 _MAX_SIZE_DIGITS: Final = 16
+_LF: Final = 10
+_CR: Final = 13
 
 # The states of the parser.
 _HEAD: Final = 0
@@ -71,13 +73,14 @@ class Parser:
             HttpError: the request is invalid, and the connection must be closed.
         """
         buffer = self._buffer
-        while buffer and buffer[0] in (10, 13):
+        while buffer and buffer[0] in (_LF, _CR):
             del buffer[0]
-        found = _BLANK_LINE.search(buffer, max(self._scanned - 2, 0), self._max_head)
-        if found is None:
+        # The pattern's first two bytes may have arrived before the last search.
+        blank_line = _BLANK_LINE.search(buffer, max(self._scanned - 2, 0), self._max_head)
+        if blank_line is None:
             self._check_incomplete_head()
             return None
-        end: int = found.end()
+        end: int = blank_line.end()
         head = parse_head(buffer[:end].decode("latin-1"), self._max_fields)
         del buffer[:end]
         self._scanned = 0
@@ -90,7 +93,8 @@ class Parser:
         buffer = self._buffer
         if len(buffer) >= self._max_head:
             raise HttpError(431, "")
-        # A client of another protocol may never send a blank line.
+        # A client of another protocol may never send a blank line, so check the request line as
+        # soon as the first line end arrives.
         if buffer.find(b"\n", self._scanned) >= 0 and buffer.find(b"\n", 0, self._scanned) < 0:
             parse_request_line(buffer[: buffer.find(b"\n")].decode("latin-1"))
         self._scanned = len(buffer)
@@ -143,7 +147,7 @@ class Parser:
         elif self._state == _CHUNK_START:
             size = _chunk_size(line[:-2])
             self._state = _CHUNK if size else _TRAILERS
-            self._remaining = size or self._max_line
+            self._remaining = size if size else self._max_line
         elif line == b"\r\n":
             self._state = _HEAD
         else:

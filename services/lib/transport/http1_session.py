@@ -61,8 +61,9 @@ class Http1Session:
         self._on_body_wait: Callable[[], Any] = self._await_body
         self._on_consumed: Callable[[int], None] = self._consumed
         self._no_body = self._new_body()
-        self._no_body.feed(b"", True)
+        self._no_body.feed(b"", ended=True)
         self._served = False
+        """Whether a handler has been started on this connection."""
         self._input_ended = False
         self._active_at = now
         """The time from which the idle timeout is measured."""
@@ -144,7 +145,8 @@ class Http1Session:
     def discard_input(self) -> None:
         """Free the input after `abort`. The session itself stays until a garbage collection."""
         self._parser.clear()
-        self._head = self._request = None
+        self._head = None
+        self._request = None
         self._body = self._no_body
 
     def drain(self) -> None:
@@ -171,9 +173,9 @@ class Http1Session:
         """Process the buffered input, as far as possible without waiting."""
         self._advancing = True
         try:
-            turn = _REQUESTS_PER_TURN
-            while not self.closed and self._step(turn > 0):
-                turn -= 1
+            starts_left = _REQUESTS_PER_TURN
+            while not self.closed and self._step(may_start=starts_left > 0):
+                starts_left -= 1
         except HttpError as error:
             self._reject(error)
         self._advancing = False
@@ -186,11 +188,13 @@ class Http1Session:
         head = self._head
         if head is None:
             if parser.buffered and not (may_start and self._writable()):
+                # A pipelined request must wait. `_resume` goes on after the next write.
                 self._blocked = True
                 if self._socket_ready:
                     self._wake()
                 return False
-            head = self._head = parser.read_head() if parser.buffered else None
+            head = parser.read_head() if parser.buffered else None
+            self._head = head
             if head is None:
                 if self._input_ended:
                     self._reject(HttpError(400, "") if parser.buffered else None)
@@ -200,11 +204,11 @@ class Http1Session:
         if parser.in_body:
             self._read_body()
         if self._request is None:
-            small = 0 < head.fields.length <= _SMALL_BODY and not self._owes_continue
-            if small and parser.in_body and not self._input_ended:
+            is_small_body = 0 < head.fields.length <= _SMALL_BODY and not self._owes_continue
+            if is_small_body and parser.in_body and not self._input_ended:
                 return False
             self._start(head)
-        return self._head is None
+        return self._head is None  # `_finish` has cleared it if the response is complete.
 
     def _read_body(self) -> None:
         if self._body.failed:
@@ -258,7 +262,9 @@ class Http1Session:
             self._close()
 
     def _finish(self, keep_alive: bool) -> None:
-        self._head = self._request = self._task = None
+        self._head = None
+        self._request = None
+        self._task = None
         self._body = self._no_body
         self._streaming = False
         self._incomplete_bytes = self._parser.buffered
@@ -271,8 +277,11 @@ class Http1Session:
 
     def _reject(self, error: HttpError | None) -> None:
         """Close the connection, after a response to `error` if the client speaks HTTP."""
-        if error is not None and (error.status != NOT_HTTP or self._served):
-            self._emit(rejection(HttpError(400, "") if error.status == NOT_HTTP else error))
+        if error is not None:
+            if error.status != NOT_HTTP:
+                self._emit(rejection(error))
+            elif self._served:  # It has sent a valid request before.
+                self._emit(rejection(HttpError(400, "")))
         self._close()
 
     def _close(self) -> None:
@@ -294,7 +303,7 @@ class Http1Session:
             self._emit(response_head(head.version, status, headers, ""))
             self._body = self._new_body()
             self._parser.tunnel()
-            self._stream(response.tunnel(self._body), False, False)
+            self._stream(response.tunnel(self._body), chunked=False, keep_alive=False)
             self._read_body()
         elif isinstance(body, bytes):
             keep_alive = keep_alive and not self._parser.in_body
@@ -307,7 +316,7 @@ class Http1Session:
             self._finish(keep_alive)
         else:
             chunked = head.version == "1.1"
-            framing = _connection_line("1.1", keep_alive) + CHUNKED_CODING if chunked else ""
+            framing = (_connection_line("1.1", keep_alive) + CHUNKED_CODING) if chunked else ""
             self._emit(response_head(head.version, status, headers, framing))
             self._stream(body, chunked, keep_alive and chunked)
 

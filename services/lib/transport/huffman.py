@@ -21,10 +21,11 @@ def encode(text: bytes) -> bytes:
     bits = 0
     length = 0
     for byte in text:
-        bits = bits << LENGTHS[byte] | _CODES[byte]
+        bits = (bits << LENGTHS[byte]) | _CODES[byte]
         length += LENGTHS[byte]
     pad = -length % 8
-    return (bits << pad | (1 << pad) - 1).to_bytes((length + pad) // 8, "big")
+    ones = (1 << pad) - 1
+    return ((bits << pad) | ones).to_bytes((length + pad) // 8, "big")
 
 
 def encoded_length(text: bytes) -> int:
@@ -39,25 +40,25 @@ def decode(data: bytes) -> bytes:
         HpackError: the string contains EOS, or its padding is longer than seven bits or not all
             ones.
     """
-    step, emit, final = _tables()
+    next_states, emitted, is_accepting = _tables()
     out = bytearray()
     state = 0
     for byte in data:
-        at = state << 4 | byte >> 4
-        symbol = emit[at]
+        entry = (state << 4) | (byte >> 4)
+        symbol = emitted[entry]
         if symbol >= 0:
             out.append(symbol)
-        state = step[at]
+        state = next_states[entry]
         if state < 0:
             raise HpackError("Huffman string contains EOS")
-        at = state << 4 | byte & 15
-        symbol = emit[at]
+        entry = (state << 4) | (byte & 0x0F)
+        symbol = emitted[entry]
         if symbol >= 0:
             out.append(symbol)
-        state = step[at]
+        state = next_states[entry]
         if state < 0:
             raise HpackError("Huffman string contains EOS")
-    if not final[state]:
+    if not is_accepting[state]:
         raise HpackError("invalid Huffman padding")
     return bytes(out)
 
@@ -69,20 +70,24 @@ def _tables() -> tuple[list[int], list[int], list[bool]]:
     The first two are indexed by `state << 4 | nibble`. A state stands for the bits read so far of
     the current code, with a leading 1 bit, so 1 is the initial state. Only EOS has no next state.
     """
-    symbols = {1 << LENGTHS[byte] | _CODES[byte]: byte for byte in range(EOS)}
+    symbols = {(1 << LENGTHS[byte]) | _CODES[byte]: byte for byte in range(EOS)}
+    # The states are all proper prefixes of the codes.
     states = sorted({code >> n for code in symbols for n in range(1, code.bit_length())})
     index_of = {state: index for index, state in enumerate(states)}
-    step: list[int] = []
-    emit: list[int] = []
+    next_states: list[int] = []
+    emitted: list[int] = []
     for state in states:
         for nibble in range(16):
-            at = state
+            prefix = state
             symbol = -1
             for shift in (3, 2, 1, 0):
-                at = at << 1 | nibble >> shift & 1
-                if at in symbols:
-                    at, symbol = 1, symbols[at]
-            step.append(index_of.get(at, _FAIL))
-            emit.append(symbol)
+                bit = (nibble >> shift) & 1
+                prefix = (prefix << 1) | bit
+                if prefix in symbols:
+                    symbol = symbols[prefix]
+                    prefix = 1
+            next_states.append(index_of.get(prefix, _FAIL))
+            emitted.append(symbol)
+    # A string may end after up to seven one bits of padding.
     padded = {(1 << size) - 1 for size in range(1, 9)}
-    return step, emit, [state in padded for state in states]
+    return next_states, emitted, [state in padded for state in states]

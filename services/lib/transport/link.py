@@ -202,6 +202,7 @@ class Link(asyncio.Protocol):
             self._feed = self._decrypt
             self._decrypt(data, now)
         elif protocol is WireProtocol.TLS or (self._tls is None and not self._allow_plaintext):
+            # Refuse TLS on a plain port, TLS inside TLS, and plaintext on a port that needs TLS.
             if protocol is WireProtocol.HTTP1 and self._transport is not None:
                 self._transport.write(_PLAIN_ON_TLS)
             self.close()
@@ -214,7 +215,8 @@ class Link(asyncio.Protocol):
         kind: type[Connection | Http1Session] = (
             Connection if protocol is WireProtocol.HTTP2 else Http1Session
         )
-        self._session = session = kind(self._router, peer, self._wake, now)
+        session = kind(self._router, peer, self._wake, now)
+        self._session = session
         if kind is Http1Session and self._transport is not None:
             self._transport.set_write_buffer_limits(high=self._dispatcher.limits.http_high_water)
         if self._tls is None:
