@@ -39,6 +39,7 @@ class Unit:
 
     def flag(self, name: str) -> str:
         """Return the value of a Go-style flag on the command line, or an empty string."""
+        # The empty word at the end is the value of a last flag that has none.
         argv = [*(word for word in self.arguments if word != "--"), ""]
         dialect = flags.Dialect(unknown_after=0, extra_dashes=True)
         value: str = flags.parse(argv, [flags.Flag(name, default="")], dialect).values[name]

@@ -195,12 +195,14 @@ class State:
     @property
     def reboot_is_futile(self) -> bool:
         """Whether two reboots in a row have passed over the version that is staged again."""
-        earlier = [one for one in self.history[-3:-1] if one.version == self.staged]
-        return len(earlier) == 2 and all(one.passed_over for one in earlier)
+        two_before_last = self.history[-3:-1]
+        earlier = [entry for entry in two_before_last if entry.version == self.staged]
+        return len(earlier) == 2 and all(entry.passed_over for entry in earlier)
 
     @property
     def rejected(self) -> frozenset[Version]:
         """The versions in `failed` that the owner rolled back or cancelled by hand."""
+        # Whether a version's last mention in the history is a failure. Not all versions have one.
         did_fail: dict[Version, bool] = {}
         for entry in self.history:
             did_fail[entry.previous] = False
@@ -215,8 +217,8 @@ class State:
     def has_run(self, version: Version) -> bool:
         """Return whether the state shows that this machine has run a version."""
         return version == self.rolled_back_to or any(
-            each.previous == version or (each.version == version and each.result is Result.GOOD)
-            for each in self.history
+            entry.previous == version or (entry.version == version and entry.result is Result.GOOD)
+            for entry in self.history
         )
 
     def after_check(self, now: datetime.datetime) -> State:
@@ -267,9 +269,10 @@ class State:
         """
         if self.staged is None or boot_id == self.staged_during or boot_unconfirmed:
             return self
-        found = Result.GOOD if running == self.staged else result(self.staged)
-        *earlier, last = (state := self.with_result(found)).history
-        last = replace(last, passed_over=found is Result.DROPPED)
+        outcome = Result.GOOD if running == self.staged else result(self.staged)
+        state = self.with_result(outcome)
+        *earlier, last = state.history
+        last = replace(last, passed_over=outcome is Result.DROPPED)
         return replace(state, history=(*earlier, last))
 
     def with_cause(self, failure: workloads.Failure, now: datetime.datetime) -> State:
@@ -280,7 +283,8 @@ class State:
         last = replace(last, cause=str(failure))
         failed = self.failed
         if failure.blame is workloads.Blame.ELSEWHERE:
-            last, failed = replace(last, retry_at=now + RETRY_DELAY), failed - {last.version}
+            last = replace(last, retry_at=now + RETRY_DELAY)
+            failed = failed - {last.version}
         return replace(self, history=(*earlier, last), failed=failed)
 
 
@@ -406,7 +410,7 @@ def _failure(document: Mapping[str, str] | None) -> Failure | None:
 
 
 def _state_from_json(document: dict[str, Any]) -> State:
-    known = _state_to_json(State())
+    known_keys = _state_to_json(State())
     downgraded_from = frozenset(map(parse_version, document.get("downgraded_from", ())))
     awaited = document.get("awaited")
     return State(
@@ -426,7 +430,7 @@ def _state_from_json(document: dict[str, Any]) -> State:
         errors=int(document.get("errors", 0)),
         awaited=Awaited(**known_fields(Awaited, awaited)) if awaited else None,
         rolled_back_to=_version(document.get("rolled_back_to")),
-        unknown={key: value for key, value in document.items() if key not in known},
+        unknown={key: value for key, value in document.items() if key not in known_keys},
     )
 
 

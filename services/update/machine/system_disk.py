@@ -42,10 +42,12 @@ class SystemDisk(NamedTuple):
     def require_mounted(self, mount_point: Path) -> None:
         """Raise UnsupportedError unless `mount_point` shows a partition of this disk."""
         # The final "/." makes an automount mount its partition.
-        number = os.stat(f"{mount_point}/.").st_dev
-        found = (self.sysfs / f"dev/block/{os.major(number)}:{os.minor(number)}").resolve()
-        if found.parent != self.directory:
-            source = f"/dev/{found.name}" if found.exists() else "no partition"
+        device_number = os.stat(f"{mount_point}/.").st_dev
+        partition = (
+            self.sysfs / f"dev/block/{os.major(device_number)}:{os.minor(device_number)}"
+        ).resolve()
+        if partition.parent != self.directory:
+            source = f"/dev/{partition.name}" if partition.exists() else "no partition"
             raise UnsupportedError(
                 f"{mount_point} shows {source}, but the machine runs from {self.device}",
                 f"unmount it, and remove any entry for it from /etc/fstab; {mount_point} is then"

@@ -20,9 +20,13 @@ from services.update.mirrored_disk.members import Member, Survivor
 _NAME = "STATE"
 _BITMAP_CHUNK = "--bitmap-chunk=1G"
 """A small array gets 4 KiB for its bitmap. With such chunks, that is enough to grow to 30 TiB."""
+_KIB = 1 << 10
+_MIB = 1 << 20
 _MAX_MARGIN = 2 << 30
 _VARIABLE = ("MirrorSurvivor", "6b1f4a52-93c7-4d0e-8a35-2f7c9e60d4b8")
+"""The name and the vendor GUID of the UEFI variable that holds the `Survivor`."""
 _SURVIVOR = struct.Struct("<16s16sQ")
+"""Its value: the UUIDs of the array and of the member, and the event count."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +67,7 @@ class Array:
 
     @classmethod
     def _holding(cls, disk: str) -> Array:
+        """Return the running array that has a disk's member."""
         (holder,) = (SYSFS / "class/block" / _member(disk).name / "holders").iterdir()
         return cls(holder.name)
 
@@ -74,7 +79,7 @@ class Array:
     @property
     def size(self) -> int:
         """The size in bytes."""
-        return int(self._read("component_size")) << 10
+        return int(self._read("component_size")) * _KIB
 
     @property
     def width(self) -> int:
@@ -83,7 +88,7 @@ class Array:
 
     @property
     def is_degraded(self) -> bool:
-        """Whether fewer disks than that have all the data."""
+        """Whether fewer than `width` disks have all the data."""
         return self._read("degraded") != "0"
 
     @property
@@ -98,9 +103,13 @@ class Array:
 
     @property
     def _full_size(self) -> int:
-        """Disks that are sold as one size differ a little, so a margin is left for the next one."""
-        room = min(int(path.read_text()) << 10 for path in self._directory.glob("dev-*/size"))
-        return (room - min(room // 100, _MAX_MARGIN)) >> 20 << 20
+        """The size in bytes that the array can grow to, rounded down to whole MiB.
+
+        Disks that are sold as one size differ a little, so a margin is left for a replacement.
+        """
+        room = min(int(path.read_text()) * _KIB for path in self._directory.glob("dev-*/size"))
+        margin = min(room // 100, _MAX_MARGIN)
+        return (room - margin) // _MIB * _MIB
 
     @property
     def members(self) -> list[mirrored_disk.MemberState]:
@@ -128,7 +137,7 @@ class Array:
 
     def grow(self) -> None:
         """Make it almost as large as its smallest member."""
-        _mdadm("--grow", self.device, f"--size={self._full_size >> 10}K")
+        _mdadm("--grow", self.device, f"--size={self._full_size // _KIB}K")
 
     def wait(self) -> None:
         """Wait for the end of a rebuild. mdadm's status tells only whether it had to wait."""
@@ -153,7 +162,10 @@ def examine(disk: str) -> Member | None:
 
 
 def parse(disk: str, examined: str) -> Member | None:
-    """Parse the output of `mdadm --examine`."""
+    """Parse the output of `mdadm --examine`, whose lines are like `Array State : A. (...)`.
+
+    That state has a character for each role: A if it is active, R if it is being replaced.
+    """
     fields = dict(re.findall(r"(?m)^ *(\w[\w ]*?) : (.*)$", examined))
     if not fields.get("Checksum", "").endswith("- correct") or fields.get("Version") != "1.0":
         return None

@@ -36,17 +36,19 @@ def start() -> None:
     """Start the array, and name it and the primary in /run. It may reboot instead."""
     proc.run(["mount", "-t", "efivarfs", "efivarfs", _VARIABLES], check=False)  # A BIOS has none.
     firmware = Firmware()
-    found, selection = _wait_for_members(firmware)
-    for member in found:
+    present, selection = _wait_for_members(firmware)
+    for member in present:
         disks.check_esp(member.disk)
     current = [member.disk for member in selection.current]
     running = disks.running_root()
-    stale = [member.disk for member in found if member.disk not in current]
+    stale = [member.disk for member in present if member.disk not in current]
     booted = _booted_disk(firmware, [*current, *stale], running.partition)
     primary = _bring_up_to_date(booted or current[0], current, running.partition)
     started = Array.assemble(selection.current)
-    known = array.read_survivor(firmware)
-    survivor = members.survivor_after(selection.current, known, is_degraded=started.is_degraded)
+    old_survivor = array.read_survivor(firmware)
+    survivor = members.survivor_after(
+        selection.current, old_survivor, is_degraded=started.is_degraded
+    )
     array.write_survivor(firmware, survivor)
     mirrored_disk.set_primary(primary)
     mirrored_disk.set_array(started.name)
@@ -62,12 +64,12 @@ def _wait_for_members(firmware: Firmware) -> tuple[list[Member], Selection]:
         consoles: list[int] | None = None
         is_first_look = True
         while True:
-            found = _own_members(firmware)
-            selection = members.select(found, survivor)
+            present = _own_members(firmware)
+            selection = members.select(present, survivor)
             is_late = time.monotonic() > deadline
             if selection.current and not selection.is_outdated:
                 if selection.is_complete or is_late:
-                    return found, selection
+                    return present, selection
             elif is_late and not selection.current:
                 raise UpdateError("no disk of the mirror has a complete copy of STATE")
             elif is_late and consoles is None:
@@ -82,8 +84,9 @@ def _wait_for_members(firmware: Firmware) -> tuple[list[Member], Selection]:
                 # The initrd has stopped loading drivers when it found one disk.
                 proc.run(["modprobe", "-qa", "sd_mod", "virtio_blk", "nvme"], check=False)
                 is_first_look = False
+            # This also pauses before the next look, even without consoles.
             if _has_consent(consoles or []) and selection.current:
-                return found, selection
+                return present, selection
 
 
 def _own_members(firmware: Firmware) -> list[Member]:
@@ -91,8 +94,8 @@ def _own_members(firmware: Firmware) -> list[Member]:
     names = disks.candidates()
     starters = (_loader_disk(firmware, names), _root_disk())
     names.sort(key=lambda name: starters.index(name) if name in starters else len(starters))
-    found = [member for name in names if (member := array.examine(name))]
-    return [member for member in found if member.array == found[0].array]
+    examined = [member for name in names if (member := array.examine(name))]
+    return [member for member in examined if member.array == examined[0].array]
 
 
 def _root_disk() -> str | None:
@@ -112,22 +115,20 @@ def _loader_disk(firmware: Firmware, names: Sequence[str]) -> str | None:
 def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str | None:
     """Return the disk that has started the running release, or the first that would have."""
     # A disk that has lost its superblock is still a stale disk of a mirror.
-    if (name := _loader_disk(firmware, disks.candidates())) and _entry(
-        name, disks.MEMBER, "NAME"
-    ) == mirrored_disk.LABEL:
-        return name
+    loader_disk = _loader_disk(firmware, disks.candidates())
+    if loader_disk and _entry(loader_disk, disks.MEMBER, "NAME") == mirrored_disk.LABEL:
+        return loader_disk
     # GRUB names no disk, but it has noted this boot on its own disk while boots are counted.
-    entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())
+    grub_entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())
     starters = []
     for name in names:
         with suppress(*DISK_ERRORS), disks.mounted(name) as disk:
             if copying.read(disk).first == running:
                 starters.append(name)
-            if (
-                entry
-                and f" {entry[1]}\n".encode() in (disk.esp / copying.BIOS_ATTEMPTS).read_bytes()
-            ):
-                return name
+            if grub_entry:
+                note = f" {grub_entry[1]}\n".encode()
+                if note in (disk.esp / copying.BIOS_ATTEMPTS).read_bytes():
+                    return name
     return next(iter(starters), None)
 
 
@@ -141,17 +142,24 @@ def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str
                 readable[name] = disk, copying.read(disk)
             except DISK_ERRORS as error:
                 alert(f"cannot read the boot files on /dev/{name}: {error}")
-        sources = [name for name in readable if name in current and readable[name][1].entries]
+        sources = [
+            name
+            for name, (_, boot_files) in readable.items()
+            if name in current and boot_files.entries
+        ]
         if not sources:
             return booted
         source, contents = readable[sources[0]]
-        wanted = steps.with_tries_counted(contents, [found for _, found in readable.values()])
+        wanted = steps.with_tries_counted(
+            contents, [boot_files for _, boot_files in readable.values()]
+        )
         try:
             if booted not in readable:
                 raise UpdateError("its ESP is damaged")
             if booted not in current:
                 alert(f"/dev/{booted} has missed writes, so STATE comes from /dev/{sources[0]}")
-            taken = copying.reach(wanted, source, readable[booted][0], running)
+            booted_disk, _ = readable[booted]
+            steps_taken = copying.reach(wanted, source, booted_disk, running)
         except DISK_ERRORS as error:
             alert(f"cannot bring /dev/{booted} up to date: {error}")
             if booted in current or contents.first == running:
@@ -161,14 +169,17 @@ def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str
             systemctl.run("halt", "--force", "--force")
             raise
     is_unwanted = booted not in current and steps.is_unwanted(running, contents, wanted)
-    if is_unwanted or any(map(steps.affects_boot, taken)):
+    if is_unwanted or any(map(steps.affects_boot, steps_taken)):
         alert(f"/dev/{booted} has the current boot files again: rebooting")
         systemctl.run("reboot", "--force", "--force")
     return booted
 
 
 def _entry(name: str, number: int, field: str) -> str:
-    """Read a field of a partition's entry. `PartitionTable` might repair somebody else's disk."""
+    """Read a field of a partition's entry with blkid, or return "" if that fails.
+
+    `PartitionTable` is not used, because it might repair somebody else's disk.
+    """
     with suppress(StrakeError):
         partition = disks.named(name).partition(number)
         return proc.run(["blkid", "-p", "-ovalue", f"-sPART_ENTRY_{field}", partition]).text.strip()
@@ -190,7 +201,8 @@ def _consoles() -> Iterator[list[int]]:
 def _has_consent(consoles: Sequence[int]) -> bool:
     """Wait a moment, and return whether the owner has agreed to use a stale disk."""
     time.sleep(_POLL_S)
-    for console in select.select(consoles, (), (), 0)[0]:
+    with_input, _, _ = select.select(consoles, (), (), 0)
+    for console in with_input:
         with suppress(OSError):
             if os.read(console, 4096).strip() == _CONSENT.encode():
                 return True

@@ -46,6 +46,7 @@ def read(disk: DiskPaths) -> Contents:
         for path in (Path(directory, name) for name in names if not name.endswith(_DRAFTS)):
             name = str(path.relative_to(disk.esp))
             if name not in left_out:
+                # Each disk has its own attempts, so only the presence of that file counts.
                 digests[name] = "" if name == BIOS_ATTEMPTS else files.sha256(path)
     return Contents(read_slots(disk.disk), entries, digests)
 
@@ -63,7 +64,7 @@ def follow(source: DiskPaths, copy: DiskPaths, running: UUID | None) -> None:
             reach(wanted, source, copy, running)
         except SourceError:
             with _reading(source):
-                if read(source) == wanted:
+                if read(source) == wanted:  # otherwise it was changed meanwhile: start again
                     raise
         else:
             _copy_bios_loader(source, copy)
@@ -75,7 +76,8 @@ def reach(wanted: Contents, source: DiskPaths, copy: DiskPaths, running: UUID | 
     """Give `copy` the `wanted` contents, with the data of `source`. Return the steps taken."""
     taken: list[Step] = []
     while (step := steps.next_step(wanted, read(copy), running)) is not None:
-        if step in taken[-1:] or len(taken) > _MAX_STEPS:
+        is_repeated = bool(taken) and step == taken[-1]
+        if is_repeated or len(taken) > _MAX_STEPS:
             raise UpdateError(f"{copy.disk} does not keep what is written to it")
         apply(step, wanted, source, copy)
         taken.append(step)
@@ -119,6 +121,7 @@ def _copy_slot(entry: slots.Entry, source: DiskPaths, copy: DiskPaths, number: i
         device.flush()
         os.fsync(device.fileno())
         os.posix_fadvise(device.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        # Read the slot back from the disk. That raises if it is damaged.
         for _ in hashtree.verified(device, verity):
             pass
     PartitionTable(copy.disk).set_uuid(number, verity.partition)
@@ -135,7 +138,10 @@ def _verified_slot(source: DiskPaths, verity: VerityParams) -> Iterator[bytes]:
 def slot_device(disk: DiskPaths, partition: UUID) -> Path | None:
     """Return the block device of the slot with a UUID, if the disk has it."""
     table = PartitionTable(disk.disk).partitions
-    return next((disk.partition(n) for n, part in table.items() if part.uuid == partition), None)
+    for number, part in table.items():
+        if part.uuid == partition:
+            return disk.partition(number)
+    return None
 
 
 def _copy_bios_loader(source: DiskPaths, copy: DiskPaths) -> None:
@@ -160,6 +166,7 @@ def _erase(path: Path) -> None:
 
 
 def _uki_path(source: DiskPaths, entry: slots.Entry) -> Path:
+    """Return the path of a UKI on the source, where its boot counter may be different."""
     twin = Contents((), tuple(read_entries(source.esp)), {}).twin(entry)
     return source.esp / UKI_DIR / (twin or entry).file
 

@@ -25,7 +25,13 @@ from services.update.mirrored_disk import array, copying, disks, upkeep
 from services.update.mirrored_disk.array import Array
 
 _RAID_TYPE = "a19d880f-05fc-4d3b-a006-743f0f84911e"
-_SUPERBLOCK_BYTES = 8 << 10
+_KIB = 1 << 10
+_MIB = 1 << 20
+_SUPERBLOCK_BYTES = 8 * _KIB
+_BACKUP_TABLE_BYTES = 64 * _KIB
+_SYSFS_SECTOR_BYTES = 512
+_TYPE_SPECIFIC_BITS = range(48, 64)
+"""The attribute bits of a GPT partition whose meaning depends on its type."""
 _SCRIPTS = Path("/usr/lib/strake")
 
 
@@ -47,7 +53,8 @@ def request(devices: Sequence[Path]) -> None:
     if own not in names or len(set(names)) < len(names):
         raise UpdateError(f"the devices must be different disks, and {system.device} one of them")
     size = PartitionTable(system.device).partitions[disks.MEMBER].bytes
-    if len(PartitionTable(system.device).partitions) > disks.MEMBER or _lacks_room(own, own, size):
+    has_later_partitions = len(PartitionTable(system.device).partitions) > disks.MEMBER
+    if has_later_partitions or _lacks_room(own, own, size):
         raise UpdateError(f"STATE cannot grow on {system.device}: mirror a new installation")
     for name in names:
         if name != own:
@@ -87,7 +94,7 @@ def install(first: Path, others: Sequence[Path]) -> None:
             _prepare(name, own)
             new.add(name)
             with disks.mounted(own) as source, disks.mounted(name) as copy:
-                copying.follow(source, copy, None)
+                copying.follow(source, copy, running=None)
         new.widen(1 + len(others))
         _wait_until_whole(new)
     finally:
@@ -101,6 +108,7 @@ def check_take_in(device: Path) -> None:
     working = [member.disk for member in running.members if member.is_working]
     if name in working:
         raise UpdateError(f"/dev/{name} is in the mirror already", command="strakectl health")
+    # An array of one disk can always take a second one.
     if len(working) >= running.width > 1:
         raise UpdateError(
             "the mirror lacks no disk",
@@ -140,12 +148,17 @@ def _keeps_partitions(running: Array, name: str) -> bool:
     """Return whether the machine runs from a disk that has left the array."""
     member = array.examine(name) if name in disks.candidates() else None
     in_sync = (array.examine(state.disk) for state in running.members if state.is_in_sync)
-    is_former = member is not None and any(own and own.array == member.array for own in in_sync)
+    is_former = member is not None and any(
+        own is not None and own.array == member.array for own in in_sync
+    )
     return name == mirrored_disk.primary() or (is_former and bool(_uses(name)))
 
 
 def _join(running: Array, name: str) -> None:
-    """The boot files come first, so that a member with all the data can boot the machine."""
+    """Add a disk to the array.
+
+    The boot files come first, so that a member with all the data can boot the machine.
+    """
     primary = mirrored_disk.primary() or ""
     keeps_partitions = _keeps_partitions(running, name)
     if not keeps_partitions:
@@ -195,11 +208,12 @@ def _lacks_room(name: str, primary: str, size: int) -> bool:
 
 def _member_bytes(capacity: int, model: Partition) -> int:
     """Return the size of the member on a disk: whole MiB, before the backup of the table."""
-    return ((capacity - (64 << 10)) >> 20 << 20) - model.offset
+    end = (capacity - _BACKUP_TABLE_BYTES) // _MIB * _MIB
+    return end - model.offset
 
 
 def _capacity(name: str) -> int:
-    return int((disks.named(name).directory / "size").read_text()) * 512
+    return int((disks.named(name).directory / "size").read_text()) * _SYSFS_SECTOR_BYTES
 
 
 def _uses(name: str) -> str:
@@ -211,8 +225,8 @@ def _create(name: str, size: int) -> Array:
     """Let the partition STATE fill its disk, and start an array on its first `size` bytes."""
     device = disks.named(name).device
     member = PartitionTable(device).partitions[disks.MEMBER]
-    _change_member(device, f"size={_member_bytes(_capacity(name), member) >> 20}MiB")
-    return Array.create(name, size >> 10)
+    _change_member(device, f"size={_member_bytes(_capacity(name), member) // _MIB}MiB")
+    return Array.create(name, size // _KIB)
 
 
 def _label(name: str) -> None:
@@ -220,7 +234,7 @@ def _label(name: str) -> None:
 
 
 def _change_member(device: Path, fields: str) -> None:
-    """The disk may be in use, so partx updates the kernel."""
+    """Change the member's partition entry. The disk may be in use, so partx tells the kernel."""
     options = ("--quiet", "--lock", "--no-reread", "--no-tell-kernel", "--wipe-partitions=never")
     proc.run(["sfdisk", *options, "-N", str(disks.MEMBER), device], stdin=f"{fields}\n".encode())
     proc.run(["partx", "--update", "--nr", str(disks.MEMBER), device])
@@ -238,7 +252,7 @@ def _prepare(name: str, primary: str) -> None:
     lines = ["label: gpt"]
     for number, part in PartitionTable(model.device).partitions.items():
         size = _member_bytes(_capacity(name), part) if number == disks.MEMBER else part.bytes
-        bits = ",".join(str(bit) for bit in range(48, 64) if part.attributes >> bit & 1)
+        bits = ",".join(str(bit) for bit in _TYPE_SPECIFIC_BITS if part.attributes & (1 << bit))
         lines.append(
             f"start={part.first}, size={size // part.sector_size}, type={part.type},"
             f" name={part.label}" + (f', attrs="GUID:{bits}"' if bits else "")
@@ -253,7 +267,7 @@ def _prepare(name: str, primary: str) -> None:
         model.partition(disks.OEM).open("rb") as source,
         disk.partition(disks.OEM).open("r+b") as copy,
     ):
-        shutil.copyfileobj(source, copy, 1 << 20)
+        shutil.copyfileobj(source, copy, _MIB)
         copy.flush()
         os.fsync(copy.fileno())
 

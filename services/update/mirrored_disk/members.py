@@ -64,30 +64,36 @@ def select(members: Sequence[Member], survivor: Survivor | None) -> Selection:
     newest = max(rebuilt, key=lambda member: (member.events, -len(member.active)))
     if survivor and survivor.array != newest.array:
         survivor = None
-    known = next((member for member in rebuilt if survivor and member.uuid == survivor.uuid), None)
-    if known and _have_diverged(known, newest):
-        newest = known
+    surviving_member = next(
+        (member for member in rebuilt if survivor and member.uuid == survivor.uuid), None
+    )
+    # If two members have each run without the other, the one that the firmware names wins.
+    if surviving_member and _have_diverged(surviving_member, newest):
+        newest = surviving_member
     by_role = {newest.role: newest}
     for member in rebuilt:
         # A power cut can come between the writes of two superblocks.
         is_recent = newest.events - 1 <= member.events <= newest.events
         if is_recent and member.role in newest.active and newest.role in member.active:
             by_role.setdefault(member.role, member)
-    unbuilt = [member.events for member in members if member.role is None]
-    being_rebuilt = sum(events >= newest.events - 1 for events in unbuilt)
+    unbuilt_events = [member.events for member in members if member.role is None]
+    being_rebuilt = sum(events >= newest.events - 1 for events in unbuilt_events)
     # The count of a member that was being rebuilt proves that its source has got that far.
-    reached = max([survivor.events if survivor else 0, *(events - 1 for events in unbuilt)])
+    proven_events = max(
+        [survivor.events if survivor else 0, *(events - 1 for events in unbuilt_events)]
+    )
     return Selection(
         tuple(by_role.values()),
         is_complete=len(by_role) + being_rebuilt >= len(newest.active),
-        is_outdated=known is None and newest.events < reached,
+        is_outdated=surviving_member is None and newest.events < proven_events,
     )
 
 
 def may_rejoin(member: Member, in_array: Sequence[Member]) -> bool:
     """Return whether a member that the array does not use has nothing that rebuilding would lose.
 
-    It has if it has run without the others. A clone of a member is somebody's backup.
+    It would lose data if it has run without the others, or if it is a clone of a member, which is
+    somebody's backup.
     """
     return not any(
         member.uuid == other.uuid or _has_run_without(member, other) for other in in_array

@@ -17,21 +17,25 @@ _REGION_SECTORS = 1 << 17
 
 def read_from(copies: Sequence[Path], size: int) -> None:
     """Read the root from these copies of its slot, which have `size` bytes. Raises StrakeError."""
-    (beneath,) = _slaves("dm-0")
-    is_switched = beneath.startswith("dm-")
-    if not copies or {copy.name for copy in copies} == (
-        _slaves(beneath) if is_switched else {beneath}
-    ):
+    (beneath,) = _slaves("dm-0")  # dm-0 is the dm-verity device
+    has_raid_device = beneath.startswith("dm-")
+    if not copies:
+        return
+    in_use = _slaves(beneath) if has_raid_device else {beneath}
+    if {copy.name for copy in copies} == in_use:
         return
     # dm-raid1 takes no fewer than two devices, but they may be the same.
-    legs = [f"{copy} 0" for copy in (copies if len(copies) > 1 else [*copies, *copies])]
+    devices = copies if len(copies) > 1 else [*copies, *copies]
+    legs = [f"{device} 0" for device in devices]
     log = f"core 2 {_REGION_SECTORS} nosync"
-    table = f"0 {size // 512} mirror {log} {len(legs)} {' '.join(legs)} 1 handle_errors"
+    sectors = size // 512
+    # The numbers before the log's arguments, the legs and the features are their counts.
+    table = f"0 {sectors} mirror {log} {len(legs)} {' '.join(legs)} 1 handle_errors"
     if Path("/dev/mapper", ROOT_COPIES).exists():
         _replace_table(ROOT_COPIES, table)
     else:
         _dmsetup("create", ROOT_COPIES, "--readonly", "--table", table)
-    if not is_switched:
+    if not has_raid_device:
         number = _dmsetup("info", "--columns", "--noheadings", "--options=major,minor", ROOT_COPIES)
         fields = _dmsetup("table", "root").split()
         fields[4:6] = number, number  # the devices of the data and of the hash tree
@@ -39,7 +43,10 @@ def read_from(copies: Sequence[Path], size: int) -> None:
 
 
 def _replace_table(name: str, table: str) -> None:
-    """The kernel suspends, swaps and resumes in one call, so nothing reads the root meanwhile."""
+    """Replace the table of a device.
+
+    The kernel suspends, swaps and resumes in one call, so nothing reads the root meanwhile.
+    """
     _dmsetup("reload", name, "--readonly", "--table", table)
     _dmsetup("resume", "--nolockfs", name)
 

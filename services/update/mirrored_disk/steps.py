@@ -46,7 +46,7 @@ class Contents:
     def twin(self, entry: Entry) -> Entry | None:
         """Return this disk's copy of a UKI, whatever its boot counter is."""
         twins = [own for own in self.entries if _identity(own) == _identity(entry)]
-        twins.sort(key=lambda own: own.file != entry.file)
+        twins.sort(key=lambda own: own.file != entry.file)  # the same name first
         return twins[0] if twins else None
 
 
@@ -97,7 +97,7 @@ def next_step(wanted: Contents, copy: Contents, running: UUID | None) -> Step | 
         if copy.slot(entry.partition) is None and (step := _fill_slot(entry, copy, kept)):
             return step
     obsolete = [entry for entry in copy.entries if wanted.twin(entry) is None]
-    if obsolete and len(obsolete) < len(copy.entries):
+    if obsolete and len(obsolete) < len(copy.entries):  # the disk must keep some UKI
         return Remove(obsolete[0].file)
     return _file_step(wanted.files, copy.files)
 
@@ -110,7 +110,8 @@ def affects_boot(step: Step) -> bool:
 def is_unwanted(running: UUID, source: Contents, wanted: Contents) -> bool:
     """Return whether a stale disk has started a release that the source would not have started.
 
-    It needs no step for that if it has used the last try of a release that the source has left.
+    That can happen even if the disk needs no step: it may have used the last try of a release that
+    the source has left.
     """
     return running not in (source.first, wanted.first)
 
@@ -133,12 +134,15 @@ def with_tries_counted(source: Contents, disks: Iterable[Contents]) -> Contents:
 
 
 def _bootable(disk: Contents) -> list[Entry]:
-    """Return each UKI that has its slot once. A power cut can leave two names for a file on FAT."""
-    found: dict[tuple[str, UUID, int], Entry] = {}
+    """Return the UKIs that have their slot, each only once.
+
+    A power cut can leave two names for a file on FAT.
+    """
+    by_identity: dict[tuple[str, UUID, int], Entry] = {}
     for entry in boot_order(disk.entries):
         if disk.slot(entry.partition):
-            found.setdefault(_identity(entry), entry)
-    return list(found.values())
+            by_identity.setdefault(_identity(entry), entry)
+    return list(by_identity.values())
 
 
 def _fill_slot(entry: Entry, copy: Contents, kept: set[UUID | None]) -> Step | None:
@@ -146,6 +150,7 @@ def _fill_slot(entry: Entry, copy: Contents, kept: set[UUID | None]) -> Step | N
     order = [own.partition for own in boot_order(copy.entries)]
 
     def dispensability(slot: Slot) -> tuple[bool, int]:
+        """Rank an unfinished slot highest, and then the one that is last in the boot order."""
         rank = order.index(slot.partition) if slot.partition in order else len(order)
         return slot.partition == UNFINISHED, rank
 
@@ -160,6 +165,7 @@ def _fill_slot(entry: Entry, copy: Contents, kept: set[UUID | None]) -> Step | N
 def _file_step(wanted: Mapping[str, str], present: Mapping[str, str]) -> Step | None:
     # FAT ignores the case of names.
     digests = {path.lower(): digest for path, digest in present.items()}
+    # The boot loader that the firmware starts comes last.
     for path in sorted(wanted, key=lambda path: (path.lower().startswith(_FIRMWARE_STARTS), path)):
         if digests.get(path.lower()) != wanted[path]:
             return CopyFile(path)

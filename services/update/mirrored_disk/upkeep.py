@@ -80,7 +80,7 @@ def replace_lost_primary(running: Array) -> None:
     alert(f"/dev/{primary} has failed: /boot and updates now use /dev/{successor}")
     mirrored_disk.set_primary(successor)
     proc.run(["udevadm", "trigger", "--settle", "--subsystem-match=block"], check=False)
-    # A dead file system may not let go, and the automounts take the new disk at the next access.
+    # The automounts take the new disk at the next access. A dead file system may fail to unmount.
     if systemctl.run("stop", "boot.mount", "oem.mount", check=False).returncode:
         systemctl.run("restart", "boot.automount", "oem.automount", check=False)
     states = systemctl.show(_ESP_WRITERS, ["ActiveState"])
@@ -99,7 +99,8 @@ def _take_back(running: Array) -> None:
     outside = _superblocks([name for name in disks.candidates() if name not in listed])
     for member in sorted(outside, key=lambda member: -member.events):
         is_own = any(member.array == other.array for other in in_array)
-        if not (vacancies and is_own and members.may_rejoin(member, in_array)):
+        can_rejoin = vacancies > 0 and is_own and members.may_rejoin(member, in_array)
+        if not can_rejoin:
             continue
         try:
             if member.disk != mirrored_disk.primary():
@@ -118,26 +119,28 @@ def _take_back(running: Array) -> None:
 
 def note_members(running: Array) -> None:
     """Tell the firmware and `strakectl health` about the members, when those have changed."""
-    states = [member for member in running.members if member.is_working]
-    noted = " ".join(f"{member.disk}:{member.role}:{member.is_in_sync}" for member in states)
-    if _NOTED.exists() and _NOTED.read_text() == noted:
+    working = [member for member in running.members if member.is_working]
+    summary = " ".join(f"{member.disk}:{member.role}:{member.is_in_sync}" for member in working)
+    if _NOTED.exists() and _NOTED.read_text() == summary:
         return
     firmware = Firmware()
-    if current := _superblocks([member.disk for member in states if member.is_in_sync]):
-        known = array.read_survivor(firmware)
-        survivor = members.survivor_after(current, known, is_degraded=running.is_degraded)
+    if current := _superblocks([member.disk for member in working if member.is_in_sync]):
+        old_survivor = array.read_survivor(firmware)
+        survivor = members.survivor_after(current, old_survivor, is_degraded=running.is_degraded)
         array.write_survivor(firmware, survivor)
-    for member in states:
+    for member in working:
         _offer_to_firmware(firmware, member.disk)
     names = mirrored_disk.disk_names()
-    names |= {m.role: disks.describe(m.disk) for m in states if m.role is not None}
+    names |= {
+        member.role: disks.describe(member.disk) for member in working if member.role is not None
+    }
     with suppress(OSError):  # STATE may be full.
         files.write(mirrored_disk.DISK_NAMES, json.dumps({"format": 1, "disks": names}).encode())
-    _NOTED.write_text(noted)
+    _NOTED.write_text(summary)
 
 
 def _offer_to_firmware(firmware: Firmware, name: str) -> None:
-    """Some firmware boots only the disks that it has an entry for."""
+    """Add a boot entry for a disk, because some firmware boots only the disks that have one."""
     if not Path("/sys/firmware/efi").exists():
         return
     try:
@@ -159,13 +162,15 @@ def grow(running: Array) -> None:
 
 
 def _spread_root(running: Array) -> None:
+    """Let the running root be read from each working disk that has a copy of its slot."""
     slot = disks.running_root()
     copies: list[Path] = []
     for member in running.members:
         if member.is_working:
             disk = disks.named(member.disk)
             paths = DiskPaths(disk.device, disk.partition, Path())
-            copies += filter(None, [copying.slot_device(paths, slot.partition)])
+            if device := copying.slot_device(paths, slot.partition):
+                copies.append(device)
     root.read_from(copies, slot.end)
 
 

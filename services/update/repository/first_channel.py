@@ -1,8 +1,9 @@
 """Choose the channel of a newly installed machine whose owner has set none.
 
-A promotion changes no byte, so the image still names the channel that it was cut for. The machine
-takes the most stable channel that has ever carried its version. The signed snapshot says which
-have: each release has a role in each of its channels, and TUF never lets a snapshot drop a role.
+Promoting a release to another channel does not change it, so the image still names the channel that
+it was cut for. The machine takes the most stable channel that has ever carried its version. The
+signed snapshot says which have: each release has a role in each of its channels, such as
+`beta-400.1.0.json`, and TUF never lets a snapshot drop a role.
 
 A mirror may lag behind the promotion of the image. Only metadata that was signed after the machine
 was installed proves that the image did not come from a more stable channel.
@@ -55,7 +56,7 @@ def choose_channel(
     Raises:
         StrakeError: the metadata does not decide it yet.
     """
-    candidates = BRANCHES[BRANCHES.index(default) :][::-1]
+    candidates = BRANCHES[BRANCHES.index(default) :][::-1]  # from the most stable to `default`
     unreachable: dict[str, StrakeError] = {}
     for server in candidates:
         try:
@@ -64,17 +65,19 @@ def choose_channel(
             unreachable[server] = error
             continue
         for name in candidates:
-            if f"{name}-{running}.json" in roles and candidates.index(name) <= candidates.index(
-                server
-            ):
+            has_carried = f"{name}-{running}.json" in roles
+            is_as_stable_as_server = candidates.index(name) <= candidates.index(server)
+            if has_carried and is_as_stable_as_server:
                 return name
             if name in unreachable and _has_releases(name, roles):  # This server may lag behind.
                 message = f"{running} may be a release of {name}: {unreachable[name].message}"
                 raise UpdateError(message, _HINT)
-        if not any(_has_releases(name, roles) for name in candidates[:-1]):
+        stabler = candidates[:-1]
+        if not any(_has_releases(name, roles) for name in stabler):
             return default
     if unreachable:
-        raise unreachable.popitem()[1]
+        _, last_error = unreachable.popitem()
+        raise last_error
     raise UpdateError(f"no channel has ever carried {running}, so none is chosen", _HINT)
 
 

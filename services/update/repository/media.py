@@ -28,7 +28,8 @@ def served(directory: Path, sockets: Path = _SOCKETS) -> Iterator[str]:
         tempfile.TemporaryDirectory(prefix="update-media.", dir=sockets) as private,
         socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener,
     ):
-        listener.bind(address := f"{private}/socket")
+        address = f"{private}/socket"
+        listener.bind(address)
         listener.listen()
         threading.Thread(target=_serve, args=(listener, directory), daemon=True).start()
         try:
@@ -48,7 +49,9 @@ def open_through(address: str, relative: str) -> int:
         try:
             connection.connect(address)
             connection.send(os.fsencode(relative))
-            reply, descriptors, _, _ = socket.recv_fds(connection, 16, 1, socket.MSG_CMSG_CLOEXEC)
+            reply, descriptors, _, _ = socket.recv_fds(
+                connection, bufsize=16, maxfds=1, flags=socket.MSG_CMSG_CLOEXEC
+            )
         except TimeoutError:
             raise OSError(errno.EIO, "the medium does not respond") from None
         except OSError:

@@ -56,11 +56,18 @@ def fetch(session: trust.Session, channel: str, version: Version, suffix: str, f
             failed.
     """
     suffix = variants.running().file_name(suffix, str(version))
-    found = next((f for f in session.files(channel, version) if f.path.endswith(suffix)), None)
-    if found is None:
+    target = next(
+        (
+            candidate
+            for candidate in session.files(channel, version)
+            if candidate.path.endswith(suffix)
+        ),
+        None,
+    )
+    if target is None:
         raise NotOfferedError(f"{version} was published without a file *{suffix}")
-    rebuilds.require(session, channel, version, [found])
-    session.fetch(found, file)
+    rebuilds.require(session, channel, version, [target])
+    session.fetch(target, file)
 
 
 @report_errors()

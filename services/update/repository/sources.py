@@ -41,35 +41,37 @@ def source(
     report = partial(_record, origins.EXPIRED, location, allowed_by) if record else None
     expiry = trust.Expiry(settings.max_metadata_age, origin.accept_expired, report, _EXPIRED_HINT)
     if origin.opener or local_directory(location):
-        found = _in_directory(local_directory(location) or location, origin.opener)
+        repository = _in_directory(local_directory(location) or location, origin.opener)
     elif trust.is_url(location):
         # The login in update.conf is for SERVER, and not for a place that a command names.
-        own = replace(settings, user="") if _is_elsewhere(settings, channel, location) else settings
-        own = _with_token(own, channel, location)
-        podman = Places(auth_file=settings.values.get("REGISTRY_AUTH_FILE", ""))
-        found = trust.Source.at(location, fetcher(own), podman)
+        with_login = (
+            replace(settings, user="") if _is_elsewhere(settings, channel, location) else settings
+        )
+        with_login = _with_token(with_login, channel, location)
+        registry_places = Places(auth_file=settings.values.get("REGISTRY_AUTH_FILE", ""))
+        repository = trust.Source.at(location, fetcher(with_login), registry_places)
     else:
         raise UpdateError(
             f"{without_secrets(location)} is not the URL of a repository",
             "use https://…, oci://…, or the path of a directory",
         )
-    return with_demand(replace(found, expiry=expiry), settings)
+    return with_demand(replace(repository, expiry=expiry), settings)
 
 
 def _with_token(settings: Settings, channel: str, location: str) -> Settings:
     """Use the machine's credential as the login, if the update server serves the repository."""
     token = settings.token_for(location, channel)
-    return (
-        replace(settings, user="machine", password=token)
-        if token and not settings.user
-        else settings
-    )
+    if token and not settings.user:
+        return replace(settings, user="machine", password=token)
+    return settings
 
 
-def with_demand(found: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:
+def with_demand(repository: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:
     """Return a source that carries the owner's policy for rebuilders."""
     return replace(
-        found, rebuilder_policy=settings.rebuilder_policy, kept_statements=work / "reproductions"
+        repository,
+        rebuilder_policy=settings.rebuilder_policy,
+        kept_statements=work / "reproductions",
     )
 
 
@@ -80,18 +82,19 @@ def fetcher(settings: Settings) -> trust.HttpFetcher:
 
 
 def _in_directory(directory: str, opener: str) -> trust.Source:
-    through = partial(media.open_through, opener) if opener else None
-    files = trust.DirectoryFetcher(Path(directory), through)
-    found = trust.Source.at(directory, files)
-    if not found.is_export and not files.has("metadata/timestamp.json"):
+    open_file = partial(media.open_through, opener) if opener else None
+    files = trust.DirectoryFetcher(Path(directory), open_file)
+    repository = trust.Source.at(directory, files)
+    if not repository.is_export and not files.has("metadata/timestamp.json"):
         raise UpdateError(
             f"{directory} holds no releases, or cannot be read",
             "mount the medium, and name the directory that has the file oci-layout, or metadata/",
         )
-    return found
+    return repository
 
 
 def _is_elsewhere(settings: Settings, channel: str, location: str) -> bool:
+    """Return whether a location is on another host than every server in the settings."""
     servers: tuple[str, ...] = (settings.server, settings.servers.get(channel, ""))
     with suppress(StrakeError):
         servers += (settings.repository_url(channel),)
@@ -99,6 +102,7 @@ def _is_elsewhere(settings: Settings, channel: str, location: str) -> bool:
 
 
 def _host(url: str) -> list[str]:
+    """Return the scheme and the host of a URL, as in ["https:", "", "example.com"]."""
     return without_login(url.partition("?")[0]).lower().split("/")[:3]
 
 

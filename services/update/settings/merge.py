@@ -45,6 +45,7 @@ from services.update.settings.zincati import Zincati
 
 _IMAGE_FILES = ("/usr/share/coreos/release", "/usr/share/coreos/update.conf")
 _SECRET = re.compile("PASSWORD$|TOKEN$")
+_READABLE_BY_ALL = 0o004
 _OEM_FILE = "/oem/update.conf"
 _OEM_HOOK = "/oem/bin/oem-postinst"
 _FLATCAR_FILE = "/etc/flatcar/update.conf"
@@ -135,9 +136,10 @@ def _modified(host: SettingsHost) -> Iterator[RebootRestriction]:
 def _exposed(host: SettingsHost, sources: Sequence[Source]) -> Iterator[str]:
     """Name the files with a password or a token that every local user can read."""
     for source in sources:
-        for key in (key for key, value in source.values.items() if value and _SECRET.search(key)):
+        secret_keys = (key for key, value in source.values.items() if value and _SECRET.search(key))
+        for key in secret_keys:
             with contextlib.suppress(OSError):
-                if host.path(source.name).stat().st_mode & 0o004:
+                if host.path(source.name).stat().st_mode & _READABLE_BY_ALL:
                     yield f"every user can read {key}: run `sudo chmod 600 {source.name}`"
 
 
@@ -265,33 +267,37 @@ def from_values(
         wariness=fragments.values.get("rollout_wariness"),
         check_interval_s=fragments.values.get("steady_interval_secs", 0),
     )
-    found = [*restrictions, *_server_restrictions(settings), *_update_server_restrictions(settings)]
+    all_restrictions = [
+        *restrictions,
+        *_server_restrictions(settings),
+        *_update_server_restrictions(settings),
+    ]
     if group_is_not_a_channel(settings):
         settings = replace(settings, group=settings.group or values["GROUP"])
     try:
         keep = update_conf.parse_keep_releases(values.get(update_conf.KEEP_RELEASES, ""))
         settings = replace(settings, keep_releases=keep)
     except SettingsError as error:
-        found.append(RebootRestriction.of(error, stops_updates=True))
+        all_restrictions.append(RebootRestriction.of(error, stops_updates=True))
     try:
         rate = update_conf.parse_rate(values.get(update_conf.RATE_LIMIT, ""))
         settings = replace(settings, rate_limit=rate)
     except SettingsError as error:
-        found.append(RebootRestriction.of(error, stops_updates=True))
+        all_restrictions.append(RebootRestriction.of(error, stops_updates=True))
     try:
         age = update_conf.parse_age(values.get(update_conf.MAX_AGE, ""))
         settings = replace(settings, max_metadata_age=age)
     except SettingsError as error:
-        found.append(RebootRestriction.of(error))
+        all_restrictions.append(RebootRestriction.of(error))
     try:
         settings = replace(settings, window=_window(values, fragments, zone))
     except StrakeError as error:
-        found.append(RebootRestriction.of(error))
+        all_restrictions.append(RebootRestriction.of(error))
     try:
         settings = _with_strategy(settings, fragments)
     except SettingsError as error:
-        found.append(RebootRestriction.of(error))
-    return _restricted(settings, list(dict.fromkeys(found)))
+        all_restrictions.append(RebootRestriction.of(error))
+    return _restricted(settings, list(dict.fromkeys(all_restrictions)))
 
 
 def _restricted(settings: Settings, restrictions: Sequence[RebootRestriction]) -> Settings:
@@ -409,7 +415,8 @@ def _window(
             f"{fragments.files['window']} and {WINDOW_KEYS[0]} both set a reboot window",
             "remove one of the two",
         )
-    if (start or length or zone) and not (start and length):
+    is_complete = start and length
+    if (start or length or zone) and not is_complete:
         raise reboot_windows.WindowError(
             "REBOOT_WINDOW_START and REBOOT_WINDOW_LENGTH must be set together",
             "set both, or remove all keys of the window",
