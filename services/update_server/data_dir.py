@@ -149,8 +149,8 @@ async def _has_data(file: Path) -> bool:
     db = await Database.open(file, None)
     try:
         async with db.read() as conn:
-            tables = await conn.run_sync(lambda sync: sync.dialect.has_table(sync, "tokens"))
-            return tables and await is_used(conn)
+            has_tables = await conn.run_sync(lambda sync: sync.dialect.has_table(sync, "tokens"))
+            return has_tables and await is_used(conn)
     finally:
         await db.close()
 

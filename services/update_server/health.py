@@ -15,7 +15,7 @@ from services.update_server.store.schema import heartbeat
 
 _TIMEOUT = 5
 _REUSED_FOR = 0.5
-"""The seconds for which one write answers all requests, because they need no token."""
+"""Seconds for which the result of one write is reused. Anyone can ask, without a token."""
 
 
 class Health:

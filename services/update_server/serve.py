@@ -65,6 +65,7 @@ class _Protocol(HttpToolsProtocol):
     _head_bytes = 0
     _in_body = False
     _idle_since: float | None = None
+    """Since when a complete request is awaited, or None while one is being answered."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -102,7 +103,7 @@ class _Protocol(HttpToolsProtocol):
 
     def _close_if_idle(self) -> None:
         idle = 0 if self._idle_since is None else self.loop.time() - self._idle_since
-        if idle > _REQUEST_TIMEOUT - 1:
+        if idle > _REQUEST_TIMEOUT - 1:  # less than a second is left
             self.transport.close()
         else:
             self._timer = self.loop.call_later(_REQUEST_TIMEOUT - idle, self._close_if_idle)
@@ -125,8 +126,8 @@ async def serve(options: Options) -> None:
         StrakeError: it cannot start.
     """
     tls = _tls_context(options)
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     async with contextlib.AsyncExitStack() as stack:
         listener = stack.enter_context(_listen(*options.listen))
         directory = options.data_dir or Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -175,6 +176,7 @@ def _listen(host: str, port: int) -> socket.socket:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         return socket.create_server((host, port), family=family, backlog=_BACKLOG)
     except OSError as error:
+        # Python appends "(while attempting to bind on address ...)".
         cause = (error.strerror or str(error)).partition(" (while")[0]
         raise InvalidError(
             f"cannot listen on {host}:{port}: {cause}", "choose another address with --listen"
@@ -198,9 +200,9 @@ def _tls_context(options: Options) -> ssl.SSLContext | None:
 
 
 def _url(listener: socket.socket, options: Options) -> str:
-    host = options.listen[0]
+    host, _ = options.listen
     port = listener.getsockname()[1]
-    if host in ("", "::", "0.0.0.0"):  # - it is only compared
+    if host in ("", "::", "0.0.0.0"):  # all addresses
         host = "localhost"
     scheme = "https" if options.tls_cert else "http"
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
@@ -210,7 +212,8 @@ def _is_logged() -> bool:
     """Return whether standard output goes to the journal, or to a container's log."""
     output = os.fstat(sys.stdout.fileno())
     is_journal = os.environ.get("JOURNAL_STREAM") == f"{output.st_dev}:{output.st_ino}"
-    return is_journal or os.getpid() == 1
+    is_container = os.getpid() == 1
+    return is_journal or is_container
 
 
 def _announce(url: str, token: str | None, directory: Path) -> None:

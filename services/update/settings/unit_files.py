@@ -58,7 +58,9 @@ def disabling_preset(host: SettingsHost, unit: str) -> str | None:
     Rules with the pattern `*` are therefore skipped.
     """
     for path in _by_name(host, _PRESETS):
-        for line in (host.read(path) or "").splitlines() if path.endswith(".preset") else ():
+        if not path.endswith(".preset"):
+            continue
+        for line in (host.read(path) or "").splitlines():
             # The padding lets lines of fewer than two words be unpacked.
             action, pattern, *_ = (*line.split(), "", "")
             names = (unit, unit.removesuffix(".service"))
@@ -74,22 +76,22 @@ def changes(host: SettingsHost, unit: str) -> UnitOverrides:
     systemd ignores a drop-in whose name does not end in .conf. That is probably a mistake, and
     becomes a restriction, unless the name shows that the file is a backup or was disabled.
     """
-    found = UnitOverrides()
-    own = next(
+    overrides = UnitOverrides()
+    unit_file_path = next(
         (path for path in unit_path.unit_files(unit, unit_path.OVERRIDES) if host.has(path)), None
     )
-    if own is not None:
-        found.replaced = True
-        _add(found, own, host.read(own) or "")
+    if unit_file_path is not None:
+        overrides.replaced = True
+        _add(overrides, unit_file_path, host.read(unit_file_path) or "")
     directories = tuple(unit_path.drop_in_directories(unit, unit_path.OVERRIDES))
     for path in _by_name(host, directories):
         if path.endswith(".conf"):
-            _add(found, path, host.read(path) or "")
+            _add(overrides, path, host.read(path) or "")
         elif not is_set_aside(path.rpartition("/")[2]):
-            found.restrictions.append(
+            overrides.restrictions.append(
                 RebootRestriction(f"{path} is not read", "end its name with .conf")
             )
-    return found
+    return overrides
 
 
 def default_environment(host: SettingsHost) -> Iterator[update_conf.Source]:
@@ -103,7 +105,8 @@ def default_environment(host: SettingsHost) -> Iterator[update_conf.Source]:
         for entry in unit_file.entries(host.read(path) or ""):
             if entry.key == "DefaultEnvironment":
                 values = environment(path, entry.value).values.items()
-                yield update_conf.Source(path, {k: v for k, v in values if _INHERITED.search(k)})
+                inherited = {key: value for key, value in values if _INHERITED.search(key)}
+                yield update_conf.Source(path, inherited)
 
 
 def environment(path: str, assignment: str) -> update_conf.Source:
@@ -138,22 +141,24 @@ def environment(path: str, assignment: str) -> update_conf.Source:
     return update_conf.Source(path, source.values, tuple(restrictions))
 
 
-def _add(found: UnitOverrides, path: str, text: str) -> None:
-    """Add the settings of one unit file or drop-in to `found`.
+def _add(overrides: UnitOverrides, path: str, text: str) -> None:
+    """Add the settings of one unit file or drop-in to `overrides`.
 
     As in systemd, an empty assignment such as `Environment=` resets the list. An empty condition
     resets the conditions.
     """
     for entry in unit_file.entries(text):
         if entry.key in _LISTS:
-            values = found.lists[entry.key]
+            values = overrides.lists[entry.key]
             values[:] = [*values, (path, entry.value)] if entry.value else []
         elif entry.key.startswith(("Condition", "Assert")):
             line = f"{entry.key}={entry.value}"
-            found.conditions = [*found.conditions, (path, line)] if entry.value else []
+            overrides.conditions = [*overrides.conditions, (path, line)] if entry.value else []
         elif _MENTIONS_KEY.search(entry.line) and entry.key != "Description":
             cause = f"{path}: line {entry.line_number} is not understood"
-            found.restrictions.append(RebootRestriction(cause, "write it as Environment=KEY=VALUE"))
+            overrides.restrictions.append(
+                RebootRestriction(cause, "write it as Environment=KEY=VALUE")
+            )
 
 
 def _by_name(host: SettingsHost, directories: tuple[str, ...]) -> list[str]:
@@ -161,5 +166,5 @@ def _by_name(host: SettingsHost, directories: tuple[str, ...]) -> list[str]:
 
     If several directories have a file of the same name, only the first directory's is returned.
     """
-    found = {name: f"{top}/{name}" for top in reversed(directories) for name in host.names(top)}
-    return [found[name] for name in sorted(found)]
+    paths = {name: f"{top}/{name}" for top in reversed(directories) for name in host.names(top)}
+    return [paths[name] for name in sorted(paths)]

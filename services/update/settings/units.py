@@ -90,36 +90,40 @@ class UnitSettings:
 
 def read(host: SettingsHost) -> UnitSettings:
     """Read the state and the owner's files of all units. An unreadable file stops reboots."""
-    found = UnitSettings()
+    settings = UnitSettings()
     try:
-        found.variables += unit_files.default_environment(host)
+        settings.variables += unit_files.default_environment(host)
     except StrakeError as error:
-        found.restrictions.append(RebootRestriction.of(error))
+        settings.restrictions.append(RebootRestriction.of(error))
     expected_active = []
     for unit in _UNITS:
         try:
-            if _read_unit(host, unit, found):
+            if _read_unit(host, unit, settings):
                 expected_active.append(unit)
         except StrakeError as error:
-            found.restrictions.append(RebootRestriction.of(error, stops_updates=unit.stops_updates))
+            settings.restrictions.append(
+                RebootRestriction.of(error, stops_updates=unit.stops_updates)
+            )
     try:
         stopped = host.stopped([unit.name for unit in expected_active])
     except StrakeError as error:
-        found.restrictions.append(
+        settings.restrictions.append(
             RebootRestriction(f"the state of the units is unknown: {error.message}")
         )
-        return found
-    for unit in (unit for unit in expected_active if unit.name in stopped):
+        return settings
+    for unit in expected_active:
+        if unit.name not in stopped:
+            continue
         remedy = f"to resume, run: sudo systemctl start {unit.name}"
         if unit.is_switch:
-            found.restrictions.append(unit.restriction(f"{unit.name} is stopped", remedy))
+            settings.restrictions.append(unit.restriction(f"{unit.name} is stopped", remedy))
         else:
-            found.notes.append(f"{unit.name} is stopped: there are no periodic checks; {remedy}")
-    return found
+            settings.notes.append(f"{unit.name} is stopped: there are no periodic checks; {remedy}")
+    return settings
 
 
-def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
-    """Add a unit's settings to `found`. Return whether the unit should be active now.
+def _read_unit(host: SettingsHost, unit: _Unit, settings: UnitSettings) -> bool:
+    """Add a unit's findings to `settings`. Return whether the unit should be active now.
 
     If it should be and is not, the caller concludes that the owner has stopped it. So the result
     can be True only for the timer and the switches. The other units are often inactive anyway.
@@ -137,18 +141,18 @@ def _read_unit(host: SettingsHost, unit: _Unit, found: UnitSettings) -> bool:
         changes = unit_files.changes(host, name)
         replaced |= changes.replaced
         turned_off += _failed_conditions(host, unit, changes)
-        found.restrictions += changes.restrictions
-        _read_environment(host, unit, changes, found)
+        settings.restrictions += changes.restrictions
+        _read_environment(host, unit, changes, settings)
         if unit.is_switch:
-            _read_commands(unit, changes, found)
+            _read_commands(unit, changes, settings)
     enabled_by_image = bool(unit.link) and host.has(f"{_IMAGE}/{unit.name}")
     if enabled_by_image and not turned_off and not _is_enabled(host, unit):
         turned_off.append(unit.restriction(f"{unit.name} is disabled", _enable_hint(unit)))
     # update-engine.service and the timer are enabled by the same link. If the service is already
     # reported as disabled, the timer gets no second restriction with the same remedy.
-    has_same_remedy = any(earlier.remedy == _enable_hint(unit) for earlier in found.restrictions)
+    has_same_remedy = any(earlier.remedy == _enable_hint(unit) for earlier in settings.restrictions)
     if not (unit.name == TIMER and has_same_remedy):
-        found.restrictions += turned_off
+        settings.restrictions += turned_off
     # An owner who has replaced a switch's unit file has probably copied CoreOS's. That file runs a
     # daemon which this image lacks, so the unit is inactive although nobody has stopped it.
     stays_active = unit.name == TIMER or (unit.is_switch and not replaced)
@@ -186,9 +190,9 @@ def _failed_conditions(
 
 
 def _read_environment(
-    host: SettingsHost, unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSettings
+    host: SettingsHost, unit: _Unit, changes: unit_files.UnitOverrides, settings: UnitSettings
 ) -> None:
-    """Add the Environment= and EnvironmentFile= lines of a unit's drop-ins to `found`."""
+    """Add the Environment= and EnvironmentFile= lines of a unit's drop-ins to `settings`."""
 
     def applicable(source: Source) -> Source:
         """Drop the proxy variables of a unit that only reboots, such as locksmithd.service.
@@ -197,7 +201,7 @@ def _read_environment(
         """
         return source if unit.stops_updates else source.without_proxies()
 
-    found.variables += (
+    settings.variables += (
         applicable(unit_files.environment(*line)) for line in changes.lists["Environment"]
     )
     for path, value in changes.lists["EnvironmentFile"]:
@@ -207,29 +211,31 @@ def _read_environment(
             continue
         if "%" in name or not name.startswith("/"):
             cause = f"{path}: EnvironmentFile={value} is not understood"
-            found.restrictions.append(
+            settings.restrictions.append(
                 RebootRestriction(cause, "write an absolute path without specifiers")
             )
             continue
-        matches = sorted(host.root.glob(name.lstrip("/"))) if re.search(r"[*?[]", name) else []
-        for file in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
+        is_pattern = re.search(r"[*?[]", name)
+        matches = sorted(host.root.glob(name.lstrip("/"))) if is_pattern else []
+        file_names = [f"/{match.relative_to(host.root)}" for match in matches] or [name]
+        for file in file_names:
             if (text := host.read(file)) is not None:
-                found.overrides.append(applicable(update_conf.read(file, text, shared=True)))
+                settings.overrides.append(applicable(update_conf.read(file, text, shared=True)))
             elif name == value:  # A leading "-" would make the file optional.
-                found.restrictions.append(
+                settings.restrictions.append(
                     RebootRestriction(f"{file} is missing", f"{path} requires it")
                 )
 
 
-def _read_commands(unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSettings) -> None:
-    """Add the flags that the owner's ExecStart= lines give to locksmithd to `found`."""
+def _read_commands(unit: _Unit, changes: unit_files.UnitOverrides, settings: UnitSettings) -> None:
+    """Add the flags that the owner's ExecStart= lines give to locksmithd to `settings`."""
     for path, command in changes.lists["ExecStart"]:
         flags = _locksmithd_flags(command)
         if flags is None:
             cause = f"{path} makes {unit.name} run another program"
-            found.restrictions.append(unit.restriction(cause, "to undo that, remove ExecStart="))
+            settings.restrictions.append(unit.restriction(cause, "to undo that, remove ExecStart="))
         else:
-            found.overrides.append(update_conf.checked(path, flags))
+            settings.overrides.append(update_conf.checked(path, flags))
 
 
 def _locksmithd_flags(command: str) -> Mapping[str, str] | None:

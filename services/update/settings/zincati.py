@@ -22,6 +22,8 @@ _STRATEGY = toml.StringFormat(
     "immediate|periodic|fleet_lock|", '"immediate", "periodic" or "fleet_lock"'
 )
 _FEDORA_SERVER = "https://updates.coreos.fedoraproject.org"
+_PARAMETERS = (("periodic", "window", "a window"), ("fleet_lock", "fleet_lock", "a base_url"))
+"""For each strategy that needs a parameter: its key in `Zincati.files`, and its description."""
 
 
 @dataclass(slots=True)
@@ -51,20 +53,22 @@ class Zincati:
 
 def read(host: SettingsHost) -> Zincati:
     """Read all fragments. One that is not understood turns automatic updates off."""
-    found = Zincati()
+    merged = Zincati()
     try:
         for path in _fragments(host):
             text = host.read(path) or ""
             values, windows = _parse(text, path)
-            found.values |= values
-            found.files |= dict.fromkeys([*values, *(["window"] if windows else [])], path)
-            found.windows += windows
+            merged.values |= values
+            merged.files |= dict.fromkeys(values, path)
+            if windows:
+                merged.files["window"] = path
+            merged.windows += windows
     except StrakeError as error:
-        found.restrictions.append(RebootRestriction.of(error, stops_updates=True))
+        merged.restrictions.append(RebootRestriction.of(error, stops_updates=True))
     else:
-        found.restrictions += _restrictions(found)
-        found.notes += _notes(found)
-    return found
+        merged.restrictions += _restrictions(merged)
+        merged.notes += _notes(merged)
+    return merged
 
 
 def _fragments(host: SettingsHost) -> list[str]:
@@ -127,10 +131,10 @@ def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
     return float(value)
 
 
-def _restrictions(found: Zincati) -> Iterator[RebootRestriction]:
+def _restrictions(merged: Zincati) -> Iterator[RebootRestriction]:
     """Yield a restriction for each setting that turns updates off, or that cannot be obeyed."""
-    values = found.values
-    files = found.files
+    values = merged.values
+    files = merged.files
     if values.get("enabled") is False:
         yield RebootRestriction(f"{files['enabled']} sets enabled = false", stops_updates=True)
     if values.get("cincinnati", _FEDORA_SERVER).rstrip("/") != _FEDORA_SERVER:
@@ -139,28 +143,24 @@ def _restrictions(found: Zincati) -> Iterator[RebootRestriction]:
             cause, "remove base_url, and set SERVER in update.conf", stops_updates=True
         )
     for strategy, key, what in _PARAMETERS:
-        if found.strategy == strategy and key not in files:
+        if merged.strategy == strategy and key not in files:
             yield RebootRestriction(
                 f'{files["strategy"]} sets strategy = "{strategy}" without {what}'
             )
-        elif key in files and not found.strategy:
+        elif key in files and not merged.strategy:
             cause = f"{files[key]} has {what}, but no fragment sets a strategy"
             yield RebootRestriction(cause, f'add strategy = "{strategy}" under [updates]')
 
 
-_PARAMETERS = (("periodic", "window", "a window"), ("fleet_lock", "fleet_lock", "a base_url"))
-"""For each strategy that needs a parameter: its key in `Zincati.files`, and its description."""
-
-
-def _notes(found: Zincati) -> Iterator[str]:
+def _notes(merged: Zincati) -> Iterator[str]:
     for strategy, key, what in _PARAMETERS:
-        if key in found.files and found.strategy not in ("", strategy):
+        if key in merged.files and merged.strategy not in ("", strategy):
             yield (
-                f"{found.files[key]} has {what}, which is not used because"
-                f' {found.files["strategy"]} sets strategy = "{found.strategy}"'
+                f"{merged.files[key]} has {what}, which is not used because"
+                f' {merged.files["strategy"]} sets strategy = "{merged.strategy}"'
             )
-    if found.values.get("allow_downgrade"):
+    if merged.values.get("allow_downgrade"):
         yield (
-            f"{found.files['allow_downgrade']}: allow_downgrade has no effect;"
+            f"{merged.files['allow_downgrade']}: allow_downgrade has no effect;"
             " to downgrade, run: sudo strakectl update --to VERSION"
         )

@@ -69,21 +69,29 @@ class Access:
         Raises:
             ForbiddenError: the caller has no role in the scope.
         """
-        app = table.c.app_id
-        group = table.c.id if table is schema.groups else table.c.group_id
-        grants = [g for g in self.caller.grants if g.allows(Role.VIEWER, g.app_id, g.group_id)]
+        app_column = table.c.app_id
+        group_column = table.c.id if table is schema.groups else table.c.group_id
+        # The grants that let the caller read something.
+        grants = [
+            grant
+            for grant in self.caller.grants
+            if grant.allows(Role.VIEWER, grant.app_id, grant.group_id)
+        ]
 
         def within(app_id: str | None, group_id: str | None) -> sa.ColumnElement[bool]:
-            pairs = ((app, app_id), (group, group_id))
-            return sa.and_(sa.true(), *(column == name for column, name in pairs if name))
+            pairs = ((app_column, app_id), (group_column, group_id))
+            return sa.and_(sa.true(), *(column == value for column, value in pairs if value))
 
         if app_id:
             self.caller.require_any_in(app_id)
-        if group_id and not any(
-            g.allows(Role.VIEWER, app_id or g.app_id, group_id) for g in grants
-        ):
-            self.caller.require(Role.VIEWER, app_id, group_id)
-        allowed = sa.or_(sa.false(), *(within(g.app_id, g.group_id) for g in grants))
+        if group_id:
+            # Without an application, a grant for a group of that name in any of them will do.
+            may_read = any(
+                grant.allows(Role.VIEWER, app_id or grant.app_id, group_id) for grant in grants
+            )
+            if not may_read:
+                self.caller.require(Role.VIEWER, app_id, group_id)
+        allowed = sa.or_(sa.false(), *(within(grant.app_id, grant.group_id) for grant in grants))
         return sa.and_(allowed, within(app_id, group_id))
 
     async def scoped(
@@ -151,6 +159,7 @@ async def authenticate(request: Request) -> Access:
 async def _authenticated(
     request: Request, _scheme: Annotated[object, Depends(HTTPBearer(auto_error=False))]
 ) -> Access:
+    """Authenticate a request. `_scheme` only puts the bearer token into the OpenAPI document."""
     return await authenticate(request)
 
 

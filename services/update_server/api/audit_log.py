@@ -65,13 +65,13 @@ async def export_audit(access: Authenticated, query: Annotated[AuditExport, Quer
 
 def actions_for(pattern: str) -> list[str]:
     """Return the actions that match a shell pattern. Raises InvalidError if there is none."""
-    found = [action for action in ACTIONS if fnmatchcase(action, pattern)]
-    if not found:
+    actions = [action for action in ACTIONS if fnmatchcase(action, pattern)]
+    if not actions:
         kind = pattern.partition(".")[0]
-        near = [action for action in ACTIONS if action.startswith(f"{kind}.")]
-        choices = near or sorted({f"{action.partition('.')[0]}.*" for action in ACTIONS})
+        same_kind = [action for action in ACTIONS if action.startswith(f"{kind}.")]
+        choices = same_kind or sorted({f"{action.partition('.')[0]}.*" for action in ACTIONS})
         raise InvalidError(f"no action matches {pattern!r}", f"choose from {', '.join(choices)}")
-    return found
+    return actions
 
 
 def _condition(access: Access, query: AuditFilter) -> sa.ColumnElement[bool]:

@@ -94,9 +94,11 @@ class Channel(BaseModel):
 async def list_apps(access: Authenticated) -> Items[model.Application]:
     """List the applications in which the caller has a role."""
     async with access.db.read() as conn:
-        found = await conn.execute(applications.select().order_by(applications.c.id))
-    mine = {grant.app_id for grant in access.caller.grants}
-    return items([rows.load(model.Application, row) for row in found if mine & {None, row.id}])
+        app_rows = await conn.execute(applications.select().order_by(applications.c.id))
+    granted_apps = {grant.app_id for grant in access.caller.grants}
+    # A grant without an application covers all of them.
+    visible = (row for row in app_rows if None in granted_apps or row.id in granted_apps)
+    return items([rows.load(model.Application, row) for row in visible])
 
 
 @router.post("/apps", status_code=201)
@@ -152,12 +154,15 @@ async def list_packages(access: Authenticated, app_id: AppId) -> Items[Package]:
     """List all packages, newest first. A group's token sees the offers of its own channel."""
     async with access.db.read() as conn:
         sources = {channel.source for channel in await _channels(access, conn, app_id)}
-        found = list(map(_package, await conn.execute(packages.select().filter_by(app_id=app_id))))
+        listed = list(map(_package, await conn.execute(packages.select().filter_by(app_id=app_id))))
     if not access.caller.has(Role.VIEWER, app_id):
-        found = [package for package in found if package.url or sources & set(package.offers)]
-        for package in found:
+        # Only an unsigned package has a URL. A signed one is cut down to the caller's channels.
+        listed = [package for package in listed if package.url or sources & set(package.offers)]
+        for package in listed:
             package.offers = {name: package.offers[name] for name in sources & set(package.offers)}
-    return items(sorted(found, key=lambda one: model.version_key(one.version), reverse=True))
+    return items(
+        sorted(listed, key=lambda package: model.version_key(package.version), reverse=True)
+    )
 
 
 @router.post("/apps/{app_id}/packages", status_code=201)
@@ -166,8 +171,10 @@ async def create_package(access: Authenticated, app_id: AppId, new: NewPackage) 
     access.caller.require(Role.ADMIN, app_id)
     if not model.is_version(new.version):
         raise InvalidError(f"{new.version!r} is not a version such as 1.2.3")
-    if not urlsplit(require_url("url", new.url, any_scheme=True)).path.rpartition("/")[2]:
+    url_path = urlsplit(require_url("url", new.url, any_scheme=True)).path
+    if not posixpath.basename(url_path):
         raise InvalidError(f"the URL {new.url} does not end in the name of a file")
+    # The URL is stored in two parts: the directory, and the file name with any query.
     path, mark, query = new.url.partition("?")
     name = posixpath.basename(path) + mark + query
     values = new.model_dump() | {"url": new.url.removesuffix(name), "name": name}
@@ -286,12 +293,13 @@ async def _channel_changed(
     elif not known.application.signed and known.channels[name].version is None:
         raise InvalidError(f"the channel {name} needs a version", "choose one of the packages")
     await access.record(conn, action, name, app_id, **new.model_dump(exclude_unset=True))
-    return next(one for one in await _channels(access, conn, app_id) if one.name == name)
+    visible = await _channels(access, conn, app_id)
+    return next(channel for channel in visible if channel.name == name)
 
 
 async def _channels(access: Access, conn: AsyncConnection, app_id: str) -> list[Channel]:
-    mine = await access.scoped(conn, groups, app_id, None)
-    followed: set[str] = set(await conn.scalars(sa.select(groups.c.channel).where(mine)))
+    visible_groups = await access.scoped(conn, groups, app_id, None)
+    followed: set[str] = set(await conn.scalars(sa.select(groups.c.channel).where(visible_groups)))
     known = await catalog.load(conn, app_id)
     return [
         Channel.model_validate(

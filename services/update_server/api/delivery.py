@@ -110,11 +110,13 @@ async def _settle(db: Database, item: sa.Row[Any], outcome: Outcome) -> None:
         error = f"gave up on audit entry {entry['id']}: {error}" if give_up else error
         _log.warning("webhook %s: %s", item.webhook_id, error)
     async with db.write() as conn:
-        hook = webhooks.update().filter_by(id=item.webhook_id).values(last_error=error)
-        await conn.execute(hook if error else hook.values(last_delivery_at=now))
+        update_hook = webhooks.update().filter_by(id=item.webhook_id).values(last_error=error)
+        await conn.execute(update_hook if error else update_hook.values(last_delivery_at=now))
         if error and not give_up:
-            wait = _BACKOFF.delay(item.attempts)
-            await conn.execute(deliveries.update().filter_by(id=item.id).values(due_at=now + wait))
+            delay_s = _BACKOFF.delay(item.attempts)
+            await conn.execute(
+                deliveries.update().filter_by(id=item.id).values(due_at=now + delay_s)
+            )
         else:
             await conn.execute(deliveries.delete().filter_by(id=item.id))
 

@@ -33,6 +33,8 @@ RESPONSES: dict[int | str, dict[str, Any]] = {
 """How the OpenAPI document describes an export."""
 
 # Some locales split cells at semicolons or tabs, and then ignore the quotes around a field.
+# So this matches the start of a text, and each such separator, if a formula's sign or its
+# full-width form follows. It also matches before a leading tab or carriage return.
 _FORMULA = re.compile(r"""(^|[;\t\r\n])(?=[\s"]*[=+\-@\uff1d\uff0b\uff0d\uff20])|^(?=[\t\r])""")
 
 
@@ -43,7 +45,7 @@ def cell(value: object) -> str:
     if isinstance(value, bool | int | float):
         return json.dumps(value)
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return _FORMULA.sub(lambda found: f"{found[0]}'", text)
+    return _FORMULA.sub(lambda match: f"{match[0]}'", text)
 
 
 def response(
@@ -67,15 +69,16 @@ async def _batches(
 ) -> _Batches:
     """Yield the rows in the order of their keys. A slow reader holds no connection."""
     key = list(table.primary_key)
-    first = query = table.select().where(condition).order_by(*key).limit(BATCH_ROWS)
+    first_page = table.select().where(condition).order_by(*key).limit(BATCH_ROWS)
+    query = first_page
     while True:
         async with db.read() as conn:
-            found = (await conn.execute(query)).all()
-        if not found:
+            rows = (await conn.execute(query)).all()
+        if not rows:
             return
-        yield [model.model_validate(row._asdict()) for row in found]
-        last = (sa.literal(found[-1]._mapping[column], column.type) for column in key)
-        query = first.where(sa.tuple_(*key) > sa.tuple_(*last))
+        yield [model.model_validate(row._asdict()) for row in rows]
+        last_key = (sa.literal(rows[-1]._mapping[column], column.type) for column in key)
+        query = first_page.where(sa.tuple_(*key) > sa.tuple_(*last_key))
 
 
 async def _csv(model: type[BaseModel], batches: _Batches) -> AsyncIterator[str]:

@@ -166,10 +166,10 @@ async def delete_group(access: Authenticated, app_id: AppId, group_id: str) -> N
         # The group's machines are deleted with it, but may still run vulnerable versions. Note the
         # last version of each, so that reports on vulnerabilities can say which machines they no
         # longer count. With all states and no time limit, `lock_unseen` selects any machine.
-        found = await machines.lock_unseen(
+        members = await machines.lock_unseen(
             conn, (app_id, group_id), states=model.State, since=math.inf, most=strays.MAX_KEPT
         )
-        await strays.note_forgotten(conn, app_id, found)
+        await strays.note_forgotten(conn, app_id, members)
         await conn.execute(groups.delete().filter_by(app_id=app_id, id=group_id))
         await access.record(conn, "group.deleted", group_id, app_id, group_id)
 
@@ -223,15 +223,15 @@ async def _require_channel(conn: AsyncConnection, app_id: str, name: str) -> Non
 
 async def _proven(conn: AsyncConnection, group: model.Group) -> dict[str, Proof]:
     """Return the results of the group's earlier rollouts that have reached 100 %."""
-    found = await latest_of(conn, group, group.earlier)
+    latest = await latest_of(conn, group, group.earlier)
     proven = {}
     for version in group.earlier:
-        if (rollout := found.get(version)) and rollout.percent >= 100:
-            tallies = sorted(rollout.variants.items())
+        if (rollout := latest.get(version)) and rollout.percent >= 100:
+            variants = sorted(rollout.variants.items())
             proven[version] = Proof(
-                cleared=tuple(name for name, tally in tallies if tally.succeeded),
+                cleared=tuple(name for name, tally in variants if tally.succeeded),
                 failed=tuple(
-                    name for name, tally in tallies if tally.failed and not tally.succeeded
+                    name for name, tally in variants if tally.failed and not tally.succeeded
                 ),
                 soak=stages.longest_soak(rollout),
                 barriers=rollout.barriers,
@@ -243,9 +243,9 @@ async def describe(
     access: Access, conn: AsyncConnection, app_id: str | None = None, group_id: str | None = None
 ) -> list[Group]:
     """Return the groups that the caller can read, within an optional scope."""
-    mine = await access.scoped(conn, groups, app_id, group_id)
-    query = groups.select().where(mine).order_by(groups.c.app_id, groups.c.id)
-    found = [rows.load(model.Group, row) for row in await conn.execute(query)]
+    is_visible = await access.scoped(conn, groups, app_id, group_id)
+    query = groups.select().where(is_visible).order_by(groups.c.app_id, groups.c.id)
+    visible_groups = [rows.load(model.Group, row) for row in await conn.execute(query)]
     versions = defaultdict[tuple[str, str], Counter[str]](Counter)
     states = defaultdict[tuple[str, str], Counter[str]](Counter)
     # The table `tallies` has each group's number of machines by state and version.
@@ -253,7 +253,9 @@ async def describe(
     for row in await conn.execute(counted):
         versions[row.app_id, row.group_id][row.version] += row.machines
         states[row.app_id, row.group_id][row.state] += row.machines
-    catalogs = {app: await catalog.load(conn, app) for app in {group.app_id for group in found}}
+    catalogs = {
+        app: await catalog.load(conn, app) for app in {group.app_id for group in visible_groups}
+    }
     return [
         Group(
             **{field.name: getattr(group, field.name) for field in dataclasses.fields(group)},
@@ -266,5 +268,5 @@ async def describe(
             rollout=await rollouts.current(access, conn, group),
             interval_warning=interval_warning(group.policy.interval),
         )
-        for group in found
+        for group in visible_groups
     ]
