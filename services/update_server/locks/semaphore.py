@@ -105,7 +105,8 @@ class Locks:
             rows = (await conn.execute(lock_clients.select().where(in_group))).all()
             held_since = [row.since for row in rows if row.holding]
             own = next((row for row in rows if row.id == client), None)
-            holding = bool(own and own.holding) or len(held_since) < slots
+            already_holds = own is not None and bool(own.holding)
+            holding = already_holds or len(held_since) < slots
             waiting_count = len(rows) - len(held_since)
             # A new client that gets no slot is recorded only while the waiting list has space.
             if holding or own or waiting_count < MAX_WAITING:
@@ -132,25 +133,29 @@ class Locks:
 
 async def groups(conn: AsyncConnection, now: float) -> list[LockGroup]:
     """Return all lock groups, sorted by name."""
-    known = machines.c
+    machine = machines.c
     query = (
         sa.select(
-            lock_clients, known.app_id, known.group_id, known.alias, known.id.label("machine")
+            lock_clients,
+            machine.app_id,
+            machine.group_id,
+            machine.alias,
+            machine.id.label("machine"),
         )
-        .outerjoin(machines, known.lock_id == _clients.id)
+        .outerjoin(machines, machine.lock_id == _clients.id)
         .where(_clients.holding | (_clients.seen >= now - WAITING_S))
-        .order_by(_clients.since, _clients.id, known.last_seen)
+        .order_by(_clients.since, _clients.id, machine.last_seen)
     )
     # The clients by (group, whether they hold a slot), and then by ID. If several machines have one
     # lock ID, the row of the machine that was seen last comes last, and replaces the others.
-    found: dict[tuple[str, bool], dict[str, Client]] = {}
+    listed: dict[tuple[str, bool], dict[str, Client]] = {}
     for row in await conn.execute(query):
-        machine = (row.app_id, row.group_id, row.machine, row.alias)
-        client = Client(row.id, row.address, row.since, row.seen, *machine)
-        found.setdefault((row.group_name, row.holding), {})[row.id] = client
+        of_machine = (row.app_id, row.group_id, row.machine, row.alias)
+        client = Client(row.id, row.address, row.since, row.seen, *of_machine)
+        listed.setdefault((row.group_name, row.holding), {})[row.id] = client
 
     def clients(name: str, *, holding: bool) -> tuple[Client, ...]:
-        return tuple(found.get((name, holding), {}).values())
+        return tuple(listed.get((name, holding), {}).values())
 
     return [
         LockGroup(

@@ -1,7 +1,8 @@
 """A backup is an SQLite file, followed by a line with its SHA-256, which SQLite ignores.
 
-The header's application ID says that the line must be there, so a truncated backup does not pass
-for one of an earlier version, which has neither.
+That line is the *trailer*. A backup also has its own application ID in SQLite's header, which says
+that the trailer must be there. So a truncated backup is not mistaken for a backup by an earlier
+version of the server, which has neither the ID nor the trailer.
 """
 
 from __future__ import annotations
@@ -16,9 +17,11 @@ from pathlib import Path
 from services.update_server.errors import DamagedError
 
 _ID_OFFSET = 68
+"""Where SQLite's header has the application ID."""
 _APPLICATION_ID = b"UpdB"
 _LABEL = b"\nupdate-server backup sha256:"
-_TRAILER_SIZE = len(_LABEL) + 64 + 1
+_SHA256_HEX_DIGITS = 64
+_TRAILER_SIZE = len(_LABEL) + _SHA256_HEX_DIGITS + len(b"\n")
 
 
 def seal(file: Path) -> None:
@@ -38,16 +41,18 @@ def unpack(backup: Path, target: Path) -> bool:
     """
     target.touch(0o600)
     shutil.copyfile(backup, target)
-    size = max(target.stat().st_size - _TRAILER_SIZE, 0)
+    trailer_offset = max(target.stat().st_size - _TRAILER_SIZE, 0)
     with target.open("r+b") as opened:
-        trailer = os.pread(opened.fileno(), _TRAILER_SIZE, size)
+        trailer = os.pread(opened.fileno(), _TRAILER_SIZE, trailer_offset)
         application_id = os.pread(opened.fileno(), len(_APPLICATION_ID), _ID_OFFSET)
         sealed = application_id == _APPLICATION_ID or trailer.startswith(_LABEL)
         if sealed:
-            opened.truncate(size)
+            opened.truncate(trailer_offset)
             if trailer != _trailer(target):
                 raise DamagedError("its checksum does not match")
-            os.pwrite(opened.fileno(), bytes(len(_APPLICATION_ID)), _ID_OFFSET)
+            no_id = bytes(len(_APPLICATION_ID))
+            os.pwrite(opened.fileno(), no_id, _ID_OFFSET)
+    # The newest changes of a plain database may still be in its write-ahead log.
     if not sealed and Path(f"{backup}-wal").exists():
         shutil.copyfile(f"{backup}-wal", f"{target}-wal")
     _verify(target)

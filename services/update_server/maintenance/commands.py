@@ -70,8 +70,8 @@ async def restore(file: Path, target: Place, say: Say, *, replace: bool, pause: 
         snapshot = work / FILE_NAME
         try:
             has_checksum = backup_file.unpack(file, snapshot)
-            async with _opened(snapshot, None) as db:
-                await _revision(db)
+            async with _opened(snapshot, revision=None) as db:
+                await _revision(db)  # Raises unless the file has the data of an update server.
         except (InvalidError, DamagedError) as error:
             cause = f": {error.message}" if isinstance(error, DamagedError) else ""
             raise InvalidError(
@@ -100,7 +100,7 @@ async def move(source: Place, target: Place, say: Say, *, replace: bool) -> None
         elif _name(source) == _name(target):
             raise InvalidError("--from and --to are the same database")
         else:
-            async with _opened(source, None) as db:
+            async with _opened(source, revision=None) as db:
                 await _require_no_server(db)
         work = stack.enter_context(_work_for(target, source))
         snapshot = await _snapshot(source, work, lambda _: None)
@@ -123,7 +123,7 @@ async def _retiring(source: Place, successor: str) -> AsyncIterator[None]:
         return
     # The mark is written first, so that a read-only source fails the move before anything is
     # loaded.
-    async with _opened(source, None) as db, db.write() as conn:
+    async with _opened(source, revision=None) as db, db.write() as conn:
         await conn.execute(_NO_IDLE_TIMEOUT)
         await conn.run_sync(upgrade)
         await restore_history.change(conn, moved_to=successor)
@@ -143,14 +143,14 @@ async def _read_replaced(target: Place, work: Path, say: Say) -> safeguards.Repl
             return None
         location = work / "replaced.db"
     else:
-        async with _opened(target, None) as db:
+        async with _opened(target, revision=None) as db:
             await _require_no_server(db)
             async with db.read() as conn:
                 await restore_history.require_current(conn, db.name)
     try:
         if isinstance(target, Path):
             backup_file.unpack(target / FILE_NAME, Path(location))
-        async with _opened(location, None) as db, db.read() as conn:
+        async with _opened(location, revision=None) as db, db.read() as conn:
             # The queries need the current schema. This migration is never committed.
             await conn.run_sync(upgrade)
             return await safeguards.read(conn)
@@ -198,6 +198,7 @@ def _require_file(directory: Path) -> Path:
 
 
 async def _revision(db: Database) -> str:
+    """Return the revision of a database's schema. Raise InvalidError if it has none."""
     async with db.read() as conn:
         revision = await conn.run_sync(revision_of)
     if revision is None:
@@ -208,7 +209,8 @@ async def _revision(db: Database) -> str:
 async def _snapshot(source: Place, work: Path, say: Say) -> Path:
     """Copy a database into a new SQLite file, and verify that."""
     file = work / FILE_NAME
-    async with _opened(_require_file(source) if isinstance(source, Path) else source, None) as db:
+    location = _require_file(source) if isinstance(source, Path) else source
+    async with _opened(location, revision=None) as db:
         revision = await _revision(db)
         async with db.read() as conn:
             await restore_history.require_current(conn, db.name)
@@ -217,8 +219,8 @@ async def _snapshot(source: Place, work: Path, say: Say) -> Path:
         else:
             async with _opened(file, revision) as new, new.write() as conn:
                 await copy(db, conn, say)
-    async with _opened(file, None) as db:
-        await _revision(db)
+    async with _opened(file, revision=None) as db:
+        await _revision(db)  # Raises unless the file has the data of an update server.
     return file
 
 
@@ -254,7 +256,7 @@ async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> No
         data_dir.remember(target, FILE_NAME)
         data_dir.remember_load(target, loaded_at)
         return
-    async with _opened(target, None) as db:
+    async with _opened(target, revision=None) as db:
         await _require_no_server(db)
     async with _opened(snapshot) as source, _opened(target) as db, db.write() as conn:
         if not replace and await is_used(conn):
@@ -265,16 +267,13 @@ async def _load(snapshot: Path, target: Place, say: Say, *, replace: bool) -> No
 
 def _set_aside(directory: Path, say: Say, *, replace: bool) -> None:
     """Move SQLite's file and its log into a directory of their own."""
-    found = [
-        file
-        for suffix in ("-wal", "-shm", "")
-        if (file := directory / f"{FILE_NAME}{suffix}").exists()
-    ]
+    possible = [directory / f"{FILE_NAME}{suffix}" for suffix in ("-wal", "-shm", "")]
+    existing = [file for file in possible if file.exists()]
     if (directory / FILE_NAME).exists() and not replace:
         raise ConflictError(f"{directory / FILE_NAME} exists", "pass --replace to set it aside")
-    if found:
+    if existing:
         kept = Path(tempfile.mkdtemp(prefix=time.strftime("replaced-%Y%m%d-"), dir=directory))
-        for file in found:
+        for file in existing:
             file.rename(kept / file.name)
         say(f"moved the previous database to {kept}")
 

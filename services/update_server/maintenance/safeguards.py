@@ -68,26 +68,26 @@ class Replaced:
 
 async def read(conn: AsyncConnection) -> Replaced:
     """Read the database that is about to be replaced."""
-    found = []
+    groups_with_halts = []
     for group in await _groups(conn):
         rollout = await rollouts.current(conn, group)
         if rollout and rollout.state is RolloutState.PAUSED:
-            group = rules.remember(group, rollout, 0, current=False)
-        found.append(group)
+            group = rules.remember(group, rollout, now=0, current=False)
+        groups_with_halts.append(group)
     locks = [await conn.execute(table.select()) for table in _LOCK_TABLES]
     log = schema.audit.c
     changes = schema.audit.select().where(
         log.actor != audit.SERVER.name, log.action.not_in(_KEPT_ACTIONS)
     )
     return Replaced(
-        set(await conn.scalars(sa.select(schema.tokens.c.id))),
-        set(await conn.scalars(schema.revocations.select())),
-        found,
-        [[row._asdict() for row in table] for table in locks],
-        (await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
-        max(await _last_entry(conn), await _last_request(conn)),
-        (await restore_history.load(conn)).lost_at,
-        await conn.scalar(sa.select(sa.func.max(log.id))) or 0,
+        tokens=set(await conn.scalars(sa.select(schema.tokens.c.id))),
+        revoked=set(await conn.scalars(schema.revocations.select())),
+        groups=groups_with_halts,
+        locks=[[row._asdict() for row in table] for table in locks],
+        changes=(await conn.execute(changes.order_by(log.id.desc()).limit(_MAX_CHANGES))).all(),
+        last_activity=max(await _last_entry(conn), await _last_request(conn)),
+        lost_at=(await restore_history.load(conn)).lost_at,
+        last_audit_id=await conn.scalar(sa.select(sa.func.max(log.id))) or 0,
     )
 
 
@@ -167,15 +167,17 @@ async def _keep_revocations(conn: AsyncConnection, replaced: Replaced) -> list[s
     tokens = schema.tokens
     hooks = schema.webhooks
     revoked = schema.revocations.select()
-    found = await conn.execute(tokens.delete().where(tokens.c.id.in_(revoked)).returning(tokens))
-    lines = _listed("these tokens stay revoked", map(_token, found))
-    deleted: Iterable[str] = await conn.scalars(
+    deleted_tokens = await conn.execute(
+        tokens.delete().where(tokens.c.id.in_(revoked)).returning(tokens)
+    )
+    lines = _listed("these tokens stay revoked", map(_token, deleted_tokens))
+    deleted_hooks: Iterable[str] = await conn.scalars(
         hooks.delete().where(hooks.c.id.in_(revoked)).returning(hooks.c.id)
     )
     roles: Iterable[list[str]] = await conn.scalars(sa.select(tokens.c.roles).filter_by(kind="api"))
     if lines and not any(Role.ADMIN in granted for granted in roles):
         lines.append("no admin token is left: start the server with --new-admin-token")
-    return lines + _listed("these webhooks stay deleted", deleted)
+    return lines + _listed("these webhooks stay deleted", deleted_hooks)
 
 
 async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> list[str]:
@@ -196,7 +198,7 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     channels: set[str] = set(
         await conn.scalars(sa.select(schema.channels.c.name).filter_by(app_id=OS_APP_ID))
     )
-    kept = []
+    still_halted = []
     paused = []
     added = []
     lost = []
@@ -218,11 +220,11 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
                 lost.append(f"{_name(later)}, halted versions: {', '.join(later.halts) or 'none'}")
             continue
         new_halts = later.halts.keys() - (in_backup.halts if in_backup else ())
-        kept += [f"{version} in {_name(later)}" for version in sorted(new_halts)]
+        still_halted += [f"{version} in {_name(later)}" for version in sorted(new_halts)]
     return [
         *_listed("these groups are newer than the backup, and stay with their rules", added),
         *_listed("these groups are lost with a pause or a halt; create them with --paused", lost),
-        *_listed("these versions stay halted", kept),
+        *_listed("these versions stay halted", still_halted),
         *_listed("these rollouts are paused", paused),
     ]
 
@@ -254,9 +256,9 @@ async def _undone_changes(conn: AsyncConnection, replaced: Replaced, since: floa
 
 
 async def _keep_locks(conn: AsyncConnection, replaced: Replaced) -> list[str]:
-    for table, found in zip(_LOCK_TABLES, replaced.locks, strict=True):
-        if found:
-            await conn.execute(insert(conn, table).on_conflict_do_nothing(), found)
+    for table, lock_rows in zip(_LOCK_TABLES, replaced.locks, strict=True):
+        if lock_rows:
+            await conn.execute(insert(conn, table).on_conflict_do_nothing(), lock_rows)
     return ["kept the reboot locks of the replaced database"] if any(replaced.locks) else []
 
 
@@ -274,10 +276,10 @@ async def _doubtful_locks(conn: AsyncConnection) -> list[str]:
 
 async def _doubtful_tokens(conn: AsyncConnection, still_valid: set[str], now: float) -> list[str]:
     """List the backup's tokens, except those that are known to be `still_valid`."""
-    found = await conn.execute(schema.tokens.select().where(unexpired(now)))
+    tokens = await conn.execute(schema.tokens.select().where(unexpired(now)))
     return _listed(
         "these tokens are valid; if you revoked one later, repeat `updateservicectl token revoke`",
-        (_token(token) for token in found if token.id not in still_valid),
+        (_token(token) for token in tokens if token.id not in still_valid),
     )
 
 
@@ -290,8 +292,8 @@ async def _orders(conn: AsyncConnection) -> list[str]:
 
 
 async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
-    found = await _groups(conn)
-    active = [group for group in found if group.paused_at is None]
+    all_groups = await _groups(conn)
+    active = [group for group in all_groups if group.paused_at is None]
     # An operator can order one machine to update although its group is paused. Such an order
     # overrides only a pause that is older than the order. The restore must stop those machines too,
     # so even the groups that are paused already get the present time.
@@ -299,9 +301,10 @@ async def _pause_groups(conn: AsyncConnection, now: float) -> list[str]:
     for group in active:
         await groups.record_restore_pause(conn, group)
     lines = ["the group of a channel that the backup does not know starts paused"]
-    if found:
+    if all_groups:
+        names = ", ".join(map(_name, all_groups))
         lines.append(
-            f"paused the groups {', '.join(map(_name, found))}, because the backup knows no later"
+            f"paused the groups {names}, because the backup knows no later"
             " failure; check each, and run `updateservicectl group unpause --group-id GROUP`"
         )
     return lines

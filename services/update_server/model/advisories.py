@@ -38,13 +38,13 @@ class Advisories:
     @property
     def as_of(self) -> float | None:
         """The date of the newest list, if there is any."""
-        found = (each.as_of for flavors in self.lists.values() for each in flavors.values())
-        return max(found, default=None)
+        dates = (packed.as_of for flavors in self.lists.values() for packed in flavors.values())
+        return max(dates, default=None)
 
     def of(self, version: str, flavor: str = "") -> dict[str, Assessment | None]:
-        """Return the assessment of one variant of a release, or of all flavors for x86-64."""
+        """Return a release's assessments by variant: that of `flavor`, or else all for x86-64."""
         return {
-            name: each.assessment
-            for name, each in self.lists.get(version, {}).items()
+            name: packed.assessment
+            for name, packed in self.lists.get(version, {}).items()
             if name == flavor or (not flavor and variants.named(name).is_x86)
         }

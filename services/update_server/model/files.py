@@ -10,8 +10,8 @@ class ServedFiles:
     """The result of a replica's last reading of the repository.
 
     Attributes:
-        served: the pairs of a channel and a version whose files machines can download. None is
-            all of them. If only some variants are there, each is listed as a third element.
+        served: the releases whose files machines can download, or None for all. An entry is
+            (channel, version), or (channel, version, variant) if only some variants are there.
         outage: why it can serve no file at all, or empty. The sentence gives away no location.
         moved: whether the repository has moved elsewhere, so that its releases are out of date.
         problem: why a load balancer should prefer another replica, or empty.

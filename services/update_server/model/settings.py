@@ -147,15 +147,16 @@ class TimeWindow:
         """
         if match := _DAY_RANGE.fullmatch(self.start):
             first_day, last_day, time = match.groups()
-            ends = [
+            day_numbers = [
                 number
                 for name in (first_day, last_day)
                 for number, day in enumerate(_DAYS)
                 if day.startswith(name.lower())
             ]
-            if len(ends) == 2:
-                first, last = ends
-                days = range(first, first + (last - first) % 7 + 1)
+            if len(day_numbers) == 2:  # Both names are days.
+                first, last = day_numbers
+                day_count = (last - first) % 7 + 1
+                days = range(first, first + day_count)
                 return [f"{_DAYS[day % 7][:3].title()} {time}" for day in days]
         return [self.start]
 
@@ -212,7 +213,7 @@ class Policy:
         require_interval(self.interval)
         if self.max_version is not None and not is_version(self.max_version):
             raise InvalidError(f"max_version {self.max_version!r} is not a version such as 1.2.3")
-        self.parsed_windows()
+        self.parsed_windows()  # Raises if a window or the time zone is not valid.
 
     def parsed_windows(self) -> Windows:
         """Return the windows in the group's time zone."""
@@ -256,9 +257,10 @@ def format_labels(labels: dict[str, str]) -> str:
     for key, value in labels.items():
         if key.lower() in REPORTED_LABELS:
             raise InvalidError(f"{key} cannot be a label, because machines report it")
-        if not _LABEL.fullmatch(f"{key}={value}"):
+        label = f"{key}={value}"
+        if not _LABEL.fullmatch(label):
             raise InvalidError(
-                f"{f'{key}={value}'!r} is not a label",
+                f"{label!r} is not a label",
                 "write KEY=VALUE, each with up to 63 letters, digits and characters of ._/-",
             )
     return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))

@@ -8,6 +8,7 @@ import re
 _VERSION = re.compile(r"v?(\d+(?:\.\d+)*)(?:-([0-9A-Za-z.-]+))?(?:\+[0-9A-Za-z.-]+)?", re.ASCII)
 
 VersionKey = tuple[tuple[int, ...], bool, tuple[tuple[bool, int, str], ...]]
+"""A version's numbers, whether it is a final release, and the parts of its prerelease suffix."""
 
 
 def is_version(text: str) -> bool:
@@ -24,12 +25,16 @@ def version_key(version: str) -> VersionKey:
     match = _VERSION.fullmatch(version[:128])
     if match is None:
         return (), False, ()
-    numbers = [int(part) for part in match[1].split(".")]
+    release, suffix = match.groups()
+    numbers = [int(part) for part in release.split(".")]
+    # Without trailing zeros, 1.1.0 equals 1.1.
     while len(numbers) > 1 and numbers[-1] == 0:
         numbers.pop()
-    parts = match[2].split(".") if match[2] else []
+    parts = suffix.split(".") if suffix else []
+    # In a suffix such as `rc.1`, a number sorts before any word.
     prerelease = tuple((False, int(p), "") if p.isdigit() else (True, 0, p) for p in parts)
-    return tuple(numbers), not parts, prerelease
+    is_final = not parts
+    return tuple(numbers), is_final, prerelease
 
 
 def same_version(one: str, other: str) -> bool:

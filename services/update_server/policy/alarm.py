@@ -51,7 +51,7 @@ def outdated_since(state: GroupState, versions: Counter[str], now: float) -> dic
 
 
 def suspects(state: GroupState, versions: Counter[str], now: float) -> Iterator[Alarm]:
-    """Yield the alarms that apply if they have any machines, which the store then counts."""
+    """Yield the possible alarms. The store counts their machines, and completes their texts."""
     for version in sorted(versions, key=version_key):
         if fault := _fault(state, version):
             cause, text = fault
@@ -63,5 +63,6 @@ def suspects(state: GroupState, versions: Counter[str], now: float) -> Iterator[
 
 
 def is_on_plan(state: GroupState) -> bool:
+    """Return whether the group's rollout is running and has not stalled."""
     rollout = state.rollout
     return rollout is not None and rollout.state is RolloutState.RUNNING and not rollout.stalled_at

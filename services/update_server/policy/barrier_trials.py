@@ -1,7 +1,7 @@
 """Let one machine test an update barrier before the others get it.
 
 If no stage has tested a barrier, it goes to one machine of each variant first. A `BarrierTrial`
-records that machine as its `pilot`.
+records that machine, the *tester*, as its `pilot`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ def wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
     about to become the tester.
     """
     trials = _trials(rollout, machine, barrier)
-    if rollout.cleared is None or any(t.passed or t.pilot == machine.id for t in trials):
+    if rollout.cleared is None:
+        return None
+    if any(trial.passed or trial.pilot == machine.id for trial in trials):
         return None
     # This machine becomes the tester if there is none yet, or if the only one has gone missing.
     if len(trials) < 2 and all(trial.missing for trial in trials):

@@ -40,8 +40,10 @@ class Catalog:
 
     def _find_head(self, name: str, max_version: str | None) -> str | None:
         channel = self.channels.get(name)
-        if channel is None or channel.version is not None:
-            return channel.version if channel else None
+        if channel is None:
+            return None
+        if channel.version is not None:
+            return channel.version
         signed = [
             version
             for version, package in self.packages.items()
@@ -52,20 +54,22 @@ class Catalog:
 
     def runs(self, running: str, version: str) -> bool:
         """Return whether a machine that reports `running` has a package's version."""
-        # Two packages can differ in their build metadata alone.
+        # Two packages can differ in their build metadata alone, as 1.1.0+a and 1.1.0+b do. So a
+        # version that is itself a package must match exactly.
         return running == version or (
             running not in self.packages and same_version(running, version)
         )
 
     def barriers(self, source: str, version: str) -> list[str]:
         """Return the versions that some machines must install before `version`, newest first."""
-        found: list[str] = []
+        barriers: list[str] = []
         while version in self.packages:
             floor = self.offer(source, version).floor
             if not floor or not is_newer(version, floor):
                 break
-            found.append(version := floor)
-        return found
+            barriers.append(floor)
+            version = floor
+        return barriers
 
     def source(self, channel: str) -> str:
         """Return the repository's channel that must have signed a channel's versions."""
@@ -101,7 +105,7 @@ class Catalog:
         """Raise `InvalidError` unless a channel can give a version."""
         source = self.source(channel)
         if refusal := self.refusal(source, version):
-            usable = [each for each in self.packages if not self.refusal(source, each)]
+            usable = [other for other in self.packages if not self.refusal(source, other)]
             newest = sorted(usable, key=version_key, reverse=True)[:5]
             raise InvalidError(
                 refusal.text, f"newest usable versions: {', '.join(newest) or 'none'}"

@@ -24,7 +24,7 @@ def rewind_group(group: Group, now: float) -> Group:
     halts = {
         version: replace(halt, time=min(halt.time, now)) for version, halt in group.halts.items()
     }
-    return replace(group, paused_at=group.paused_at and min(group.paused_at, now), halts=halts)
+    return replace(group, paused_at=_at_most(group.paused_at, now), halts=halts)
 
 
 def rewind_rollout(rollout: Rollout, now: float) -> Rollout:
@@ -32,15 +32,15 @@ def rewind_rollout(rollout: Rollout, now: float) -> Rollout:
     return replace(
         rollout,
         created_at=min(rollout.created_at, now),
-        halted_at=rollout.halted_at and min(rollout.halted_at, now),
-        ended_at=rollout.ended_at and min(rollout.ended_at, now),
+        halted_at=_at_most(rollout.halted_at, now),
+        ended_at=_at_most(rollout.ended_at, now),
         stage_started_at=min(rollout.stage_started_at, now),
         ticked_at=min(rollout.ticked_at, now),
-        moved_at=rollout.moved_at and min(rollout.moved_at, now),
-        stalled_at=rollout.stalled_at and min(rollout.stalled_at, now),
+        moved_at=_at_most(rollout.moved_at, now),
+        stalled_at=_at_most(rollout.stalled_at, now),
         by_variant={
-            variant: replace(own, since=own.since and min(own.since, now))
-            for variant, own in rollout.by_variant.items()
+            variant: replace(stage, since=_at_most(stage.since, now))
+            for variant, stage in rollout.by_variant.items()
         },
         retry_before=_before(rollout.retry_before, now),
     )
@@ -52,10 +52,15 @@ def rewind_machine(machine: MachineRecord, now: float) -> MachineRecord:
         machine,
         last_seen=min(machine.last_seen, now),
         changed_at=min(machine.changed_at, now),
-        updated_at=machine.updated_at and min(machine.updated_at, now),
+        updated_at=_at_most(machine.updated_at, now),
         failed_at=min(machine.failed_at, now),
         ordered_at=machine.ordered_at and _before(machine.ordered_at, now),
     )
+
+
+def _at_most(time: float | None, now: float) -> float | None:
+    """Return `time`, or `now` if `time` is set and in the future."""
+    return min(time, now) if time else time
 
 
 def _before(time: float, now: float) -> float:

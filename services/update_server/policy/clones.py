@@ -1,6 +1,10 @@
 """The signs that several machines use one ID, as clones of one disk do.
 
 One machine has one boot at a time, never returns to an earlier one, and is seldom renamed.
+
+`MachineRecord.boots` is a JSON list of the boot IDs and aliases that a machine had before, each
+with the time at which it ended: `[["3f9a", "web-1", 1798459200.0]]`. A client that sends no boot ID
+is judged by its aliases alone.
 """
 
 from __future__ import annotations
@@ -23,23 +27,23 @@ def observe(machine: MachineRecord, report: Report, now: float) -> str:
     if (boot, alias) == (machine.boot_id, machine.alias):
         return ""
     earlier: list[tuple[str, str, float]] = json.loads(machine.boots or "[]")
-    rebooted = boot != machine.boot_id
-    returned = any(
-        (old_boot == boot if rebooted else not boot and old_alias == alias)
-        for old_boot, old_alias, _ in earlier
-    )
-    if machine.boot_id if boot else machine.alias:
+    if boot != machine.boot_id:
+        has_returned = any(old_boot == boot for old_boot, _, _ in earlier)
+    else:
+        has_returned = not boot and any(old_alias == alias for _, old_alias, _ in earlier)
+    previous_identity = machine.boot_id if boot else machine.alias
+    if previous_identity:
         earlier = [*earlier, (machine.boot_id, machine.alias, now)][-_KEPT:]
         machine.boots = json.dumps(earlier, separators=(",", ":"))
     machine.boot_id = boot
     recent = [(old_boot, name) for old_boot, name, ended in earlier if now - ended < _HOUR]
-    names = sorted({alias, *(name for _, name in recent)} - {""})
+    aliases = sorted({alias, *(name for _, name in recent)} - {""})
     boots = {boot, *(old_boot for old_boot, _ in recent)}
-    named = f" ({', '.join(names)})" if len(names) > 1 else ""
-    if returned:
+    named = f" ({', '.join(aliases)})" if len(aliases) > 1 else ""
+    if has_returned:
         return f"requests alternate between machines{named}"
-    if len(names) > 2 and (len(boots) > 2 or not boot):
-        return f"it had {len(names)} aliases within an hour{named}"
+    if len(aliases) > 2 and (len(boots) > 2 or not boot):
+        return f"it had {len(aliases)} aliases within an hour{named}"
     if len(boots) > _KEPT:
         return f"it had more than {_KEPT} boot IDs within an hour{named}"
     return ""

@@ -116,14 +116,14 @@ def fallbacks(state: GroupState, running: str) -> list[str]:
     rollout = state.rollout
     if rollout is None:
         return []
-    found = [
-        v for v in group.earlier[::-1] if is_newer(v, running) and is_newer(rollout.version, v)
+    versions = [
+        v for v in reversed(group.earlier) if is_newer(v, running) and is_newer(rollout.version, v)
     ]
     # Suppose that the group was downgraded from 402.0.0 to 401.0.0 while this machine was off. If
     # that downgrade reached 100 % (`recalled`), the machine is still sent to 401.0.0.
     if (halt := group.halts.get(running)) and halt.recalled:
-        found.append(halt.back_to)
-    return found
+        versions.append(halt.back_to)
+    return versions
 
 
 def _may_have(state: GroupState, machine: MachineRecord, version: str, decision: Decision) -> bool:
@@ -164,10 +164,9 @@ def _decide_pinned(
     # Strake's agent can get the version from the repository.
     if report.staged == pin:
         return Decision(wait=Wait(Reason.PINNED, f"the machine's owner has installed {pin}"))
-    next_version = catalog.next_step(report.channel, machine.version, pin)
-    if halt := halts.wait(
-        state.group, pin, pin if isinstance(next_version, Wait) else next_version
-    ):
+    step = catalog.next_step(report.channel, machine.version, pin)
+    next_version = pin if isinstance(step, Wait) else step
+    if halt := halts.wait(state.group, pin, next_version):
         return Decision(wait=halt)
     if decision.wait.reason in (Reason.ARCHITECTURE, Reason.FLOOR, Reason.ROLLED_BACK):
         return decision
@@ -244,8 +243,11 @@ def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now:
     if decision.wait and decision.wait.until:
         # The wait has a known end, such as the opening of a window. Machines come back within half
         # a minute of that, spread by a hash of their IDs, so that no window is too short for them.
-        seconds = min(seconds, decision.wait.until - now + 1 + shares.place(machine.id, "") % 30)
-    return max(int(seconds), 1) if chosen or seconds < DEFAULT_INTERVAL else 0
+        spread = shares.place(machine.id, "") % 30
+        seconds = min(seconds, decision.wait.until - now + 1 + spread)
+    if chosen or seconds < DEFAULT_INTERVAL:
+        return max(int(seconds), 1)
+    return 0
 
 
 def _rollout_version(state: GroupState, machine: MachineRecord, now: float) -> str | Wait:

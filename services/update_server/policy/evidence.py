@@ -71,7 +71,7 @@ def judge(
     if has_canaries:
         parts = canaries
     evidence = _weigh(rollout.plan, stage_state, parts)
-    free = _free_places(
+    places, substitutes, retries = _free_places(
         rollout.plan, stage_state, parts, evidence, waited=waited, stalled_for=stalled_for
     )
     running = total(
@@ -79,7 +79,7 @@ def judge(
         for count in parts
         if count.has_updated and same_version(count.version, rollout.version)
     )
-    return Verdict(evidence, running, has_canaries, *free)
+    return Verdict(evidence, running, has_canaries, places, substitutes, retries)
 
 
 def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
@@ -91,20 +91,20 @@ def _weigh(plan: Plan, stage_state: VariantStage, parts: Parts) -> Evidence:
     stage = stages.settings(plan, stage_state.stage)
     is_for_canaries = stage_state.percent == 0
     share = parts.only(lambda count: count.in_share)
-    size = share.count(*NOT_EXEMPT)
+    share_size = share.count(*NOT_EXEMPT)
     taken = parts.count(*HAS_PLACE)
     able = taken + parts.count(Part.EXPECTED) + (0 if is_for_canaries else parts.count(Part.SPARE))
-    wanted = max(math.ceil(size * stage.success_percent / 100), 1)
+    wanted = max(math.ceil(share_size * stage.success_percent / 100), 1)
     missing = parts.count(Part.MISSING)
     rolled_back = parts.count(Part.ROLLED_BACK)
     # A ramp has no `success_percent` of its own, and tolerates a tenth of its share.
-    tolerated = size // 10 if plan.ramp else max(size - wanted, 0)
+    tolerated = share_size // 10 if plan.ramp else max(share_size - wanted, 0)
     irreplaceable = rolled_back + (share.count(Part.MISSING) if is_for_canaries else 0)
     # Rule 3: one missing machine is replaced, but not one that rolled back, or a named canary.
     is_stuck = irreplaceable > tolerated or missing + rolled_back > max(tolerated, 1)
     cause = State.ROLLED_BACK if rolled_back else State.SILENT
     return Evidence(
-        members=max(size, taken + missing + rolled_back),
+        members=max(share_size, taken + missing + rolled_back),
         updated=parts.count(*UPDATED),
         confirmed=parts.count(Part.SOAKED) if stage_state.elapsed >= stage.soak else 0,
         overdue=parts.only(lambda count: count.is_silent).count(*UPDATED),
@@ -138,7 +138,7 @@ def _free_places(
         stalled_for: the seconds since the group last moved, perhaps in an earlier rollout.
     """
     share = parts.only(lambda count: count.in_share)
-    size = share.count(*NOT_EXEMPT)
+    share_size = share.count(*NOT_EXEMPT)
     taken = parts.count(*HAS_PLACE)
     has_outsiders = taken > share.count(*HAS_PLACE)
     if _replaces_deferring_machine(stage_state, parts, waited=waited, stalled_for=stalled_for):
@@ -148,10 +148,12 @@ def _free_places(
     # Substitutes make up for what the machines with a place and the expected ones cannot supply.
     substitutes = max(evidence.needed - taken - parts.count(Part.EXPECTED), 0)
     # The last stage needs no substitutes, because no later stage waits for its machines.
-    if size and not stages.needs_soaked_machines(plan, stage_state):
+    if share_size and not stages.needs_soaked_machines(plan, stage_state):
         substitutes = 0
-    free = 0 if evidence.stuck else max(max(size, 1) - taken, 0)
-    places = free if (substitutes or has_outsiders) and not plan.ramp else None
+    stage_size = max(share_size, 1)
+    free = 0 if evidence.stuck else max(stage_size - taken, 0)
+    uses_substitutes = substitutes > 0 or has_outsiders
+    places = free if uses_substitutes and not plan.ramp else None
     # Free places are promised to the machines that have not tried yet, and only the rest go to
     # retries. Otherwise, a new machine and a retry could both take the same place. The promise to
     # possible substitutes ends after a day, in case none of them ever takes the place. A

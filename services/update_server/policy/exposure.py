@@ -57,33 +57,46 @@ class Delay(NamedTuple):
 def assessments(advisories: Advisories, builds: Iterable[Build]) -> list[Assessment]:
     """Return the readable assessments of some builds."""
     return [
-        each
+        assessment
         for build in builds
-        for each in advisories.of(build.version, build.flavor).values()
-        if each
+        for assessment in advisories.of(build.version, build.flavor).values()
+        if assessment
     ]
 
 
 def of_listed(advisories: Advisories, build: Build, name: str) -> tuple[Exposure, str] | None:
     """Return the exposure and its condition if a build's assessments list a vulnerability."""
-    found = advisories.of(build.version, build.flavor)
-    listing = {f: each.by_id[name] for f, each in found.items() if each and name in each.by_id}
+    by_flavor = advisories.of(build.version, build.flavor)
+    listing = {
+        flavor: assessment.by_id[name]
+        for flavor, assessment in by_flavor.items()
+        if assessment and name in assessment.by_id
+    }
     if not listing:
         return None
-    parts = {part for entries in listing.values() for each in entries for part in each.parts}
+    parts = {part for entries in listing.values() for entry in entries for part in entry.parts}
     if IMAGE not in parts:
         return Exposure.POSSIBLE, f"only if it uses {' or '.join(sorted(parts))}"
-    certain = [f for f, entries in listing.items() if any(IMAGE in e.parts for e in entries)]
-    if len(certain) < len(found):
+    affected_flavors = [
+        flavor
+        for flavor, entries in listing.items()
+        if any(IMAGE in entry.parts for entry in entries)
+    ]
+    if len(affected_flavors) < len(by_flavor):
         return (
             Exposure.POSSIBLE,
-            f"only if it runs the {' or '.join(map(flavors.label, certain))} flavor",
+            f"only if it runs the {' or '.join(map(flavors.label, affected_flavors))} flavor",
         )
     return Exposure.AFFECTED, ""
 
 
 class Question:
-    """The answers about one vulnerability, for machines that run `builds`."""
+    """The answers about one vulnerability, for machines that run `builds`.
+
+    Attributes:
+        known_at: the date of the oldest assessment read that mentions the vulnerability, or None.
+        entries: its entries in the newest assessment read that lists it.
+    """
 
     def __init__(
         self, advisories: Advisories, catalog: Catalog, name: str, builds: Iterable[Build]
@@ -92,14 +105,20 @@ class Question:
         self._catalog = catalog
         self._name = name
         heads = (Build(catalog.head(channel) or "") for channel in catalog.channels)
-        found = assessments(advisories, {*builds, *heads})
-        if not any(each.mentions(name) for each in found):
-            every = (Build(v, name) for v, lists in advisories.lists.items() for name in lists)
-            found = assessments(advisories, every)
-        self.known_at = min((each.as_of for each in found if each.mentions(name)), default=None)
-        newest_first = sorted(found, key=lambda each: each.as_of, reverse=True)
+        # The lists of all releases are parsed only if those in use do not mention the name.
+        read = assessments(advisories, {*builds, *heads})
+        if not any(assessment.mentions(name) for assessment in read):
+            all_builds = (
+                Build(version, flavor)
+                for version, lists in advisories.lists.items()
+                for flavor in lists
+            )
+            read = assessments(advisories, all_builds)
+        dates = (assessment.as_of for assessment in read if assessment.mentions(name))
+        self.known_at = min(dates, default=None)
+        newest_first = sorted(read, key=lambda assessment: assessment.as_of, reverse=True)
         self.entries: tuple[Vulnerability, ...] = next(
-            (each.by_id[name] for each in newest_first if name in each.by_id), ()
+            (assessment.by_id[name] for assessment in newest_first if name in assessment.by_id), ()
         )
         self._exposures: dict[Build, tuple[Exposure, str]] = {}
         self._fixes: dict[tuple[Build, str], str | None] = {}
@@ -116,13 +135,16 @@ class Question:
             return Exposure.UNKNOWN, "it has not been heard from since a backup was restored"
         if not build.version:
             return Exposure.UNKNOWN, "its version is not known for certain"
-        found = self._advisories.of(build.version, build.flavor).values()
-        if not found or not all(found):
+        of_build = self._advisories.of(build.version, build.flavor).values()
+        if not of_build or not all(of_build):
             return Exposure.UNKNOWN, "its release has no advisories"
-        for assessment in found:
+        for assessment in of_build:
             if assessment and assessment.gaps and not assessment.mentions(self._name):
                 return Exposure.UNKNOWN, f"its release was not fully audited: {assessment.gaps[0]}"
-        if self.known_at and all(e and e.is_free_of(self._name, self.known_at) for e in found):
+        if self.known_at and all(
+            assessment and assessment.is_free_of(self._name, self.known_at)
+            for assessment in of_build
+        ):
             return Exposure.FREE, ""
         return Exposure.UNKNOWN, "the advisories of its release are older than the vulnerability"
 
@@ -184,4 +206,5 @@ class Question:
         return answer in (Exposure.AFFECTED, Exposure.POSSIBLE)
 
     def _is_free(self, version: str, like: Build) -> bool:
-        return self.exposure(Build(version, like.flavor))[0] is Exposure.FREE
+        answer, _ = self.exposure(Build(version, like.flavor))
+        return answer is Exposure.FREE

@@ -30,8 +30,8 @@ def apply_decision(state: GroupState, change: Change, decision: Decision, report
     wait = decision.wait
     if decision.package:
         # A machine that has put off its reboot for too long is held, and frees its slot for others.
-        yields = decision.staged and yields_slot(state.group, machine, report, change.now)
-        if yields and not wait:
+        frees_slot = decision.staged and yields_slot(state.group, machine, report, change.now)
+        if frees_slot and not wait:
             change.enter(State.HELD)
             change.explain(Wait(Reason.MACHINE, report.wait_reason))
             return
@@ -60,19 +60,7 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
     """
     machine = change.machine
     is_renewal = machine.target == version and (machine.state in BUSY or decision.staged)
-    if rollout := state.rollout_of(decision.goal):
-        record = state.participants.get((decision.goal, machine.id))
-        rollout = stages.take_place(rollout, machine, record)
-        # If the version is a barrier that no earlier rollout has brought to all machines of this
-        # kind, the machine may become the one that tests the barrier for the others.
-        if version != decision.goal and not state.is_proven(version, machine):
-            rollout = barrier_trials.add_tester(rollout, machine, version)
-        state.put(rollout)
-
-    def take_part(record: Participant) -> Participant:
-        return replace(tally.heard_from(record), member=True)
-
-    outcomes.count(state, change, decision.goal, take_part)
+    _join_rollout(state, change, decision.goal, version)
     machine.granted_by = state.group.id
     machine.granted_for = decision.goal
     if decision.staged and machine.installed_in is None:
@@ -86,13 +74,32 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
         change.log(Event(EventKind.GRANTED, target=version))
         change.enter(State.GRANTED)
     if decision.wait is None:
-        if is_renewal and (not machine.cleared or machine.state not in BUSY):
+        was_kept_from_reboot = not machine.cleared or machine.state not in BUSY
+        if is_renewal and was_kept_from_reboot:
             change.log(Event(EventKind.REBOOT_ALLOWED, target=version))
         if not machine.cleared:
             state.usage.reboots += 1
         machine.cleared = True
     elif decision.staged:
         change.enter(State.HELD)
+
+
+def _join_rollout(state: GroupState, change: Change, goal: str, version: str) -> None:
+    """Count a machine in the rollout of `goal`. It is granted `version`, which may be a barrier."""
+    machine = change.machine
+    if rollout := state.rollout_of(goal):
+        record = state.participants.get((goal, machine.id))
+        rollout = stages.take_place(rollout, machine, record)
+        # If the version is a barrier that no earlier rollout has brought to all machines of this
+        # kind, the machine may become the one that tests the barrier for the others.
+        if version != goal and not state.is_proven(version, machine):
+            rollout = barrier_trials.add_tester(rollout, machine, version)
+        state.put(rollout)
+
+    def take_part(record: Participant) -> Participant:
+        return replace(tally.heard_from(record), member=True)
+
+    outcomes.count(state, change, goal, take_part)
 
 
 def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, staged: bool) -> State:

@@ -22,11 +22,12 @@ def add(group: Group, rollout: Rollout, note: str, now: float) -> Group:
     if rollout.state is RolloutState.PAUSED and not note:
         halt = Halt(rollout.version, rollout.halted_at or now, paused=True)
     versions = (rollout.version, *(rollout.failed_barriers if note else ()))
-    # A version that is halted already keeps its halt, unless that is only a pause. But if an
-    # operator cancels a rollout that had stopped earlier, its halt now says "cancelled".
+    # A version that is halted already keeps its halt, unless that is only a pause.
     kept = {version for version, old in group.halts.items() if not old.paused}
     new = {version: halt for version in versions if version not in kept}
-    if halt.cancelled and rollout.halted_at == now:
+    # But if an operator cancels a rollout that had stopped earlier, its halt now says "cancelled".
+    is_just_cancelled = halt.cancelled and rollout.halted_at == now
+    if is_just_cancelled:
         new[rollout.version] = halt
     return extend(group, new) if new else group
 

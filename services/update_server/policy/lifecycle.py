@@ -40,7 +40,7 @@ _IDLE_TALK = (EventKind.OTHER, EventKind.REBOOTED)
 """Some clients send these events in every check. They are logged only up to half of the limit."""
 _BEFORE_REBOOT = (State.DOWNLOADING, State.DEFERRED)
 HARMLESS_SILENCE = tuple(f"in the state {state}" for state in _BEFORE_REBOOT)
-"""The endings of the texts of `fall_silent` that are no failure: the machine had not rebooted."""
+"""How the text of `fall_silent` ends if the machine had not rebooted, which is no failure."""
 
 
 def handle(
@@ -50,9 +50,10 @@ def handle(
     now: float,
     origin: GroupState | None = None,
 ) -> Change:
-    """Apply a request's events and then its check. It updates `state`, and leaves `known` as is.
+    """Apply a request's events and then its check. This updates `state`.
 
     Args:
+        known: the machine's stored record, or None for a new machine. It is not changed.
         origin: the group that granted the machine's update, if the machine has left that group.
             The outcome counts there.
     """
@@ -91,9 +92,9 @@ def may_have_outcome(known: MachineRecord, report: Report) -> bool:
     """Return whether a request can end an update, so that `handle` needs the granting group."""
     rebooted = known.installed_in not in (None, report.boot_id)
     given_up = known.target in report.failed and known.target != known.failed_version
-    return bool(known.granted_by) and (
-        bool(report.events) or report.version != known.version or rebooted or given_up
-    )
+    if not known.granted_by:
+        return False
+    return bool(report.events) or report.version != known.version or rebooted or given_up
 
 
 def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: float = 0) -> Change:
@@ -119,7 +120,12 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     """Copy or create the machine's record, and give it the request's group and attributes."""
     if known is None:
         new = MachineRecord(
-            report.app_id, report.machine_id, report.group_id, report.version, now, now
+            report.app_id,
+            report.machine_id,
+            report.group_id,
+            report.version,
+            first_seen=now,
+            last_seen=now,
         )
         new.changed_at = now
         change = Change(new, now)
@@ -128,17 +134,7 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
         change = Change(MachineRecord(*known.values()), now)
     machine = change.machine
     if machine.group_id != report.group_id:
-        # The old group's operators set these, and they have no rights in the new group.
-        machine.ordered_version = machine.ordered_at = None
-        machine.interval = machine.assigned_zone = None
-        machine.group_id = report.group_id
-        machine.labels = ""
-        machine.zone = ""
-        machine.cleared = False
-        machine.left_version = ""
-        change.log(Event(EventKind.MOVED, detail=f"moved to group {report.group_id}"))
-        change.enter(State.IDLE)
-        change.explain(None)
+        _move_to_group(change, report.group_id)
     elif machine.state is State.GONE:
         change.enter(State.IDLE)
     if machine.shared_at is not None and now - machine.shared_at > clones.SUSPECTED_FOR:
@@ -161,6 +157,21 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     # A check that names no zone clears the zone, but a request with only events keeps it.
     machine.zone = machine.assigned_zone or report.zone or ("" if report.check else machine.zone)
     return change
+
+
+def _move_to_group(change: Change, group_id: str) -> None:
+    machine = change.machine
+    machine.group_id = group_id
+    # The old group's operators set these, and they have no rights in the new group.
+    machine.ordered_version = machine.ordered_at = None
+    machine.interval = machine.assigned_zone = None
+    machine.labels = ""
+    machine.zone = ""
+    machine.cleared = False
+    machine.left_version = ""
+    change.log(Event(EventKind.MOVED, detail=f"moved to group {group_id}"))
+    change.enter(State.IDLE)
+    change.explain(None)
 
 
 def _limit_timeline(change: Change) -> None:

@@ -44,9 +44,10 @@ class StateCount(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class GroupCount:
-    """A whole group: `members` have or need the version, and some have `updated` or `failed`.
+    """The counts of a whole group's machines, for one rollout.
 
     Attributes:
+        members: the machines that have or need its version. Some have `updated` or `failed`.
         reasons: the machines that need the version, by their reason to wait.
         versions: all machines that are not gone, by version.
         silent: those of the `failed` machines that have only stopped reporting.
@@ -193,9 +194,8 @@ def is_enough(rollout: Rollout, machines: int, group_count: GroupCount) -> bool:
 def is_wanted(rollout: Rollout, group_count: GroupCount) -> bool:
     """Return whether a finished or replaced rollout still has a machine that needs its version."""
     has_older_machines = any(is_newer(rollout.version, running) for running in group_count.versions)
-    return (
-        has_older_machines or rollout.plan.downgrade
-    ) and group_count.members > group_count.updated
+    is_incomplete = group_count.members > group_count.updated
+    return is_incomplete and (has_older_machines or rollout.plan.downgrade)
 
 
 def awaits_update(rollout: Rollout, count: MachineCount) -> bool:
@@ -204,5 +204,5 @@ def awaits_update(rollout: Rollout, count: MachineCount) -> bool:
     return is_present and count.reason not in EXEMPT and needs(rollout, count.version)
 
 
-def total(some: Iterable[MachineCount]) -> int:
-    return sum(count.machines for count in some)
+def total(counts: Iterable[MachineCount]) -> int:
+    return sum(count.machines for count in counts)

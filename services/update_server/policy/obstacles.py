@@ -89,10 +89,10 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
             f"the group limits updates to {policy.percent:g}% of machines",
             "raise the limit with `group percent`",
         )
-    signed = catalog.offer(catalog.source(state.group.channel), rollout.version).percent
-    if signed < percent or not signed:
+    signed_percent = catalog.offer(catalog.source(state.group.channel), rollout.version).percent
+    if signed_percent < percent or not signed_percent:
         return Obstacle(
-            f"{rollout.version} is signed for only {signed}% of machines",
+            f"{rollout.version} is signed for only {signed_percent}% of machines",
             "raise the share with `./strake rollout`",
         )
     if policy.hold_reboots:
@@ -103,7 +103,7 @@ def restriction(state: GroupState, rollout: Rollout, percent: float) -> Obstacle
     return None
 
 
-def backlog(found: Evidence) -> str:
+def backlog(evidence: Evidence) -> str:
     """Return what the machines that a ramp has reached are queuing for, or "" if they are not.
 
     A ramp stops growing while there is a queue, because the queued machines would later all update
@@ -111,6 +111,6 @@ def backlog(found: Evidence) -> str:
     updates, is enough for a queue. Machines that put off their own reboot are a queue only if they
     outnumber those that have updated: 6 against 5 are, but 5 against 5 are not.
     """
-    if found.queued:
+    if evidence.queued:
         return "the group's limits"
-    return "machines that put off their reboot" if found.deferred > found.updated else ""
+    return "machines that put off their reboot" if evidence.deferred > evidence.updated else ""

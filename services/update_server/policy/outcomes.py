@@ -2,7 +2,8 @@
 
 An outcome counts once, in the rollout of the group that granted the update (`change.origin`), even
 if the machine has left that group. A `Participant` record holds what a machine has contributed to
-one rollout.
+one rollout. The *goal* is that rollout's version. The machine's *target* is the version that it was
+granted, which may be an update barrier before the goal.
 """
 
 from __future__ import annotations
@@ -23,13 +24,14 @@ def complete(change: Change, previous: str) -> None:
     """Record that the machine runs its target. The rollout has a success if that is the goal."""
     machine = change.machine
     if change.origin:
-        arrived = machine.target == machine.granted_for
-        shared = machine.shared_at is not None
+        has_reached_goal = machine.target == machine.granted_for
+        has_clones = machine.shared_at is not None
 
         def succeed(record: Participant) -> Participant:
             record = tally.heard_from(record)
             # The success of one clone says nothing about the clone that failed.
-            return replace(record, succeeded=arrived and not (shared and record.failure))
+            clone_has_failed = has_clones and bool(record.failure)
+            return replace(record, succeeded=has_reached_goal and not clone_has_failed)
 
         count(change.origin, change, machine.granted_for, succeed)
     detail = f"from {previous} to {machine.version}"
@@ -57,8 +59,8 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     # The machine's present group hands the version out too, even if another group granted it.
     source = state.catalog.source(state.group.channel)
     if rollout and version in (rollout.version, *state.catalog.barriers(source, rollout.version)):
-        counted = any(group is state and goal == rollout.version for group, goal in counts_for)
-        if not counted:
+        is_listed = any(group is state and goal == rollout.version for group, goal in counts_for)
+        if not is_listed:
             counts_for.append((state, rollout.version))
     # A machine with a full disk fails with every release. If it has an error from another release,
     # and has not updated since, its next error says little about this release.
@@ -106,9 +108,9 @@ def count_failure(
     # If it fails again, its place becomes free for another machine.
     if rollout and event.kind is EventKind.FAILED and record and record.failure == State.FAILED:
         state.put(stages.end_retry(rollout, change.machine))
-    rolled_back = event.target if event.kind is EventKind.ROLLED_BACK else ""
+    rolled_back_version = event.target if event.kind is EventKind.ROLLED_BACK else ""
     add_failure = partial(tally.failed, event=event, failed_before=failed_before)
-    count(state, change, goal, add_failure, rolled_back)
+    count(state, change, goal, add_failure, rolled_back_version)
     new_strike = state.participants[goal, change.machine.id].strike
     if new_strike != old_strike and event not in change.alarms:
         change.alarms.append(event)
@@ -139,9 +141,8 @@ def count(
     if new == old and not has_rolled_back_barrier:
         return
     # A repeated error does not renew the record's time, whatever its text.
-    is_new_outcome = (
-        old is None or rolled_back or (old.succeeded, old.strike) != (new.succeeded, new.strike)
-    )
+    has_changed = old is None or (old.succeeded, old.strike) != (new.succeeded, new.strike)
+    is_new_outcome = has_changed or bool(rolled_back)
     state.participants[goal, machine_id] = replace(new, changed_at=now) if is_new_outcome else new
     if rollout is None:
         return

@@ -38,18 +38,22 @@ def pace(
     # `machine.cleared` says that the server has allowed its reboot, and has counted that reboot.
     is_reboot_counted = is_granted and machine.cleared and (has_slot or staged)
     window_wait = limits.window_wait(policy, now)
-    hold = window_wait
+    reboot_hold = window_wait
     if policy.hold_reboots:
-        hold = Wait(Reason.REBOOT_HELD, "the group holds all reboots until an operator allows them")
+        reboot_hold = Wait(
+            Reason.REBOOT_HELD, "the group holds all reboots until an operator allows them"
+        )
     needs_no_slot = has_slot or (staged and yields_slot(state.group, machine, report, now))
     slot_wait = None if needs_no_slot else limits.slot_wait(policy, usage, machine.zone)
     reboot_wait = None if is_reboot_counted else limits.period_wait(policy, usage.reboots)
     if staged or has_slot:
-        return True, hold or slot_wait or reboot_wait
+        return True, reboot_hold or slot_wait or reboot_wait
     if window_wait and not policy.download_early:
         return False, window_wait
     download_wait = slot_wait or limits.period_wait(policy, usage.downloads)
-    return not download_wait, download_wait or hold or reboot_wait
+    if download_wait:
+        return False, download_wait
+    return True, reboot_hold or reboot_wait
 
 
 def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float) -> bool:
@@ -61,8 +65,8 @@ def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float
     Strake's agent, which asks the server again before it reboots.
     """
     policy = group.policy
-    has_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
-    if not (has_slots and report.is_from_agent and report.wait_reason):
+    limits_slots = policy.max_concurrent or policy.max_per_zone or policy.max_zones
+    if not (limits_slots and report.is_from_agent and report.wait_reason):
         return False
     if machine.state is State.HELD:
         return machine.reason == Reason.MACHINE
@@ -70,6 +74,7 @@ def yields_slot(group: Group, machine: MachineRecord, report: Report, now: float
 
 
 def is_staged(machine: MachineRecord, report: Report, version: str) -> bool:
+    """Return whether a machine has installed a version, and has not booted it yet."""
     # Strake's agent reports what it has staged. For other clients, the server infers that from the
     # state that their events have led to.
     if report.staged or report.is_from_agent:

@@ -56,12 +56,12 @@ def describe(
     blocked = _at_rest(state, rollout) or blocker(state, rollout, group_count, names)
     if not blocked and awaited and all(machine.state in FAILURES for machine in awaited):
         blocked = Obstacle(_activity(state, rollout, group_count, now), _look_at(names))
-    text, hint = blocked or Obstacle(_activity(state, rollout, group_count, now))
-    seconds = None
+    text, hint = blocked or (_activity(state, rollout, group_count, now), "")
+    seconds_left = None
     if rollout.state is RolloutState.FINISHED:
-        seconds = 0.0
+        seconds_left = 0.0
     elif not blocked and _is_predictable(state, rollout, group_count, now):
-        seconds = _seconds_left(state, rollout, group_count, now)
+        seconds_left = _seconds_left(state, rollout, group_count, now)
     elif not blocked:
         needs_a_look = rollout.stalled_at and names
         hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
@@ -81,7 +81,7 @@ def describe(
         done=group_count.updated,
         needed=_needed(rollout),
         status="; ".join((text, *alarms)),
-        seconds_left=seconds,
+        seconds_left=seconds_left,
         hint=hint,
         warnings=tuple(
             f"{problem}; {remedy}" for problem, remedy in warnings if problem not in text
@@ -94,7 +94,8 @@ def describe(
 
 def stands_still(rollout: Rollout, group_count: GroupCount, now: float) -> bool:
     """Return whether a running rollout has stalled, or has waited a day for machines to reboot."""
-    is_put_off = group_count.reasons[Reason.MACHINE] and now - (rollout.moved_at or now) >= DAY
+    seconds_unmoved = now - (rollout.moved_at or now)
+    is_put_off = group_count.reasons[Reason.MACHINE] and seconds_unmoved >= DAY
     is_stalled = rollout.stalled_at and rollout.stalled_at >= (rollout.moved_at or 0)
     return rollout.state is RolloutState.RUNNING and bool(is_stalled or is_put_off)
 
@@ -115,7 +116,7 @@ def _needed(rollout: Rollout) -> int:
     """
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     if rollout.evidence and rollout.percent < 100:
-        return sum(max(found.needed, 1) for found in rollout.evidence.values())
+        return sum(max(evidence.needed, 1) for evidence in rollout.evidence.values())
     # A share without machines still needs one update if it has had machines before, or if it is the
     # canaries' stage of 0 %.
     needs_one = rollout.had_members or not rollout.percent
@@ -168,7 +169,10 @@ def _at_rest(state: GroupState, rollout: Rollout) -> Obstacle | None:
 def blocker(
     state: GroupState, rollout: Rollout, group_count: GroupCount, names: str = ""
 ) -> Obstacle | None:
-    """Return why time alone will not move a running rollout on, or None."""
+    """Return why time alone will not move a running rollout on, or None.
+
+    `names` names the machines that the rollout waits for. It is used in the hints.
+    """
     no_files = obstacles.missing_files(state, rollout, rollout.evidence)
     if obstacle := obstacles.suspension(state, rollout) or no_files:
         return obstacle
@@ -193,7 +197,7 @@ def blocker(
         text = f"too few updates succeeded: {counted(group_count.failed, 'machine')} failed"
         return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
     # If all machines were installed with the version, no update can prove the stage.
-    has_updated = any(found.updated for found in rollout.evidence.values())
+    has_updated = any(evidence.updated for evidence in rollout.evidence.values())
     is_unneeded = (
         group_count.updated == group_count.members and rollout.percent < 100 and not has_updated
     )
@@ -221,10 +225,10 @@ def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:
     )
     for hold in holds.reasons(rollout):
         yield Obstacle(f"on hold: {hold}", hint)
-    for variant, found in rollout.evidence.items():
-        if found.stuck:
-            machines = counted(found.stuck, _noun(rollout, variant))
-            what = "rolled back" if found.stuck_reason == State.ROLLED_BACK else "fell silent"
+    for variant, evidence in rollout.evidence.items():
+        if evidence.stuck:
+            machines = counted(evidence.stuck, _noun(rollout, variant))
+            what = "rolled back" if evidence.stuck_reason == State.ROLLED_BACK else "fell silent"
             index = stages.of_variant(rollout, variant).stage
             stage = f"stage {index + 1}" if rollout.plan.stages else "the rollout"
             yield Obstacle(f"{stage} waits for {machines} that took the update and {what}", hint)
@@ -236,12 +240,12 @@ def waits_for_operator(rollout: Rollout) -> Obstacle | None:
         return None
     # Only the variants that have come furthest can wait for an operator.
     leading = {
-        variant: found
-        for variant, found in rollout.evidence.items()
+        variant: evidence
+        for variant, evidence in rollout.evidence.items()
         if stages.of_variant(rollout, variant).stage == rollout.stage
     }
     if rollouts.is_last_stage(rollout):
-        if leading and all(found.updated >= found.needed for found in leading.values()):
+        if leading and all(evidence.updated >= evidence.needed for evidence in leading.values()):
             hint = f"run {_restart(rollout)} with --stages that end at 100"
             return Obstacle(f"the plan ends at {rollout.percent:g}% of machines", hint)
     elif rollout.plan.stages[rollout.stage].confirm and any(
@@ -270,25 +274,26 @@ def _activity(state: GroupState, rollout: Rollout, group_count: GroupCount, now:
 def _of_variant(rollout: Rollout, variant: str) -> str:
     """Describe the stage or the ramp of one variant."""
     stage_state = stages.of_variant(rollout, variant)
-    found = rollout.evidence[variant]
+    evidence = rollout.evidence[variant]
     noun = _noun(rollout, variant)
     if rollout.plan.ramp:
         text = f"the ramp has reached {stage_state.percent:g}% of {noun}s"
-        if backlog := obstacles.backlog(found):
+        if backlog := obstacles.backlog(evidence):
             return f"{text}, and waits for {backlog}"
         awaited = f", and waits until one {noun} has updated and is heard from again"
-        return text if found.proofs else text + awaited
+        return text if evidence.proofs else text + awaited
     stage = f"stage {stage_state.stage + 1} of {len(rollout.plan.stages)}"
-    if not found.members:
+    if not evidence.members:
         return f"{stage} takes the next {noun} that checks"
-    if found.updated < found.needed:
-        members = counted(found.members, noun)
-        return f"{stage}: {found.updated} of {members} updated, {found.needed} needed"
-    left = rollout.plan.stages[stage_state.stage].soak - stage_state.elapsed
-    if left > 0 or found.proofs >= found.needed:
+    if evidence.updated < evidence.needed:
+        members = counted(evidence.members, noun)
+        return f"{stage}: {evidence.updated} of {members} updated, {evidence.needed} needed"
+    soak_left = rollout.plan.stages[stage_state.stage].soak - stage_state.elapsed
+    if soak_left > 0 or evidence.proofs >= evidence.needed:
         whose = "" if noun == "machine" else f" on {noun}s"
-        return f"{stage} has succeeded{whose}, and soaks for another {format_age(left, prose=True)}"
-    awaited = counted(found.needed - found.proofs, f"updated {noun}")
+        length = format_age(soak_left, prose=True)
+        return f"{stage} has succeeded{whose}, and soaks for another {length}"
+    awaited = counted(evidence.needed - evidence.proofs, f"updated {noun}")
     return f"{stage} has soaked, and waits to hear again from {awaited}"
 
 
@@ -403,8 +408,8 @@ def _seconds_left(
         waiting = sum(soaks) - (rollout.elapsed if soaks else 0)
         updating = _seconds_to_update(state, rollout, later_stages=len(soaks), now=now)
     if policy.max_per_period:
-        periods = (group_count.members - group_count.updated - 1) // policy.max_per_period
-        updating = max(updating, periods * policy.period - waiting)
+        full_periods = (group_count.members - group_count.updated - 1) // policy.max_per_period
+        updating = max(updating, full_periods * policy.period - waiting)
     return max(waiting + updating, 0)
 
 
@@ -419,14 +424,17 @@ def _seconds_to_update(
     plan = rollout.plan
     previous_percent = plan.stages[rollout.stage - 1].percent if rollout.stage else 0
     # The share includes the machines of the earlier stages. With 50 machines at 50 %, after a stage
-    # of 10 %, about 10 had updated before it began. Those set no pace, nor do any that never left.
+    # of 10 %, about 10 had updated before it began. Those set no pace, and neither do the machines
+    # that have the version without a success in this rollout.
     at_start = rollout.members * previous_percent / rollout.percent if previous_percent else 0
     at_start = max(at_start, rollout.updated - rollout.succeeded)
-    goal = _needed(rollout) if later_stages else rollout.members
-    part_done = min((rollout.updated - at_start) / (goal - at_start), 1) if goal > at_start else 1
-    spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)
+    to_update = _needed(rollout) if later_stages else rollout.members
+    part_done = 1.0
+    if to_update > at_start:
+        part_done = min((rollout.updated - at_start) / (to_update - at_start), 1)
+    seconds_spent = max(now - rollout.stage_started_at - rollout.elapsed, 0)
     interval = policy.interval or DEFAULT_INTERVAL
-    per_stage = spent / part_done if part_done > 0 and rollout.members else interval
+    per_stage = seconds_spent / part_done if part_done > 0 and rollout.members else interval
     stages_to_come = float(later_stages)
     if not (policy.max_concurrent or policy.max_per_zone):
         per_stage = min(per_stage, interval + policy.silence_timeout)  # The rest was a standstill.

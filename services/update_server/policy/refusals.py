@@ -78,19 +78,22 @@ def failure_wait(
     rollback, it does not try again by itself. `retry_before` is the time of the last `rollout reset
     --retry`, or 0. That command allows another attempt after any failure before it.
     """
-    recorded = machine.failed_version == version
-    if retry_before > (machine.failed_at if recorded else 0):
+    is_last_failure = machine.failed_version == version
+    failed_at = machine.failed_at if is_last_failure else 0
+    if retry_before > failed_at:
         return None
-    if version in report.failed or (recorded and machine.error_code == ErrorCode.ROLLBACK):
+    if version in report.failed or (is_last_failure and machine.error_code == ErrorCode.ROLLBACK):
         return Wait(Reason.ROLLED_BACK, f"{version} was rolled back on this machine")
-    if not recorded:
+    if not is_last_failure:
         return None
     failed = f"the update to {version} failed on this machine"
     if group.policy.retry_after is None:
         return Wait(Reason.FAILED, f"{failed}, and only an operator can retry it")
-    again = machine.failed_at + group.policy.retry_after
-    if now < again:
-        return Wait(Reason.FAILED, f"{failed}, and is tried again after {moment(again)}", again)
+    retry_at = machine.failed_at + group.policy.retry_after
+    if now < retry_at:
+        return Wait(
+            Reason.FAILED, f"{failed}, and is tried again after {moment(retry_at)}", retry_at
+        )
     return None
 
 
@@ -175,14 +178,16 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
         or catalog.refusal(report.channel or source, version)
         or max_version_wait(group, version)
     )
-    if not wait and isinstance(
-        next_version := catalog.next_step(source, machine.version, version), Wait
-    ):
-        wait = next_version
-    if not wait:
-        own = architecture.named(machine.board, report.architecture)
-        wait = architecture.wait(catalog, report.channel or source, version, own)
+    if wait:
+        return wait.text
+    step = catalog.next_step(source, machine.version, version)
+    if isinstance(step, Wait):
+        return step.text
+    machine_architecture = architecture.named(machine.board, report.architecture)
+    if wait := architecture.wait(catalog, report.channel or source, version, machine_architecture):
+        return wait.text
     # A halted rollout may resume while it is the current one, so the order then only waits.
-    if not wait and not (state.rollout and state.rollout.version == version):
-        wait = halts.wait(group, version, version, machine.ordered_at or 0.0)
+    if state.rollout and state.rollout.version == version:
+        return ""
+    wait = halts.wait(group, version, version, since=machine.ordered_at or 0.0)
     return wait.text if wait else ""
