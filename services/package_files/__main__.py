@@ -30,48 +30,54 @@ def main() -> int:
     failures: list[OSError] = []
 
     @contextmanager
-    def going_on() -> Iterator[None]:
+    def noting_failure() -> Iterator[None]:
         try:
             yield
         except OSError as error:
             failures.append(error)
             note(f"cannot provide all files: {error}")
 
-    listed = json.loads(_LIST.read_bytes()) if _LIST.exists() else {}
-    entries = entries_from(listed.get("entries", {}))
+    package_list = json.loads(_LIST.read_bytes()) if _LIST.exists() else {}
+    entries = entries_from(package_list.get("entries", {}))
     shipped = Shipped.load(_STATE / "shipped.json")
     mounts = Mounts()
     shipped.paths.update(entries)
     if _LAST_ETC.exists():
         with tarfile.open(_LAST_ETC) as archive:
+            # Take the timestamp of the last image from the first member.
             shipped.times.update(int(member.mtime) * 10**9 for member in islice(archive, 1))
-    with going_on():
+    with noting_failure():
         _STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     disks = [path for path in mounts.others if str(path) in shipped.paths]
-    for top in (path for path in (*_PLACES, *disks) if _is_stored(path, mounts)):
+    for top in (*_PLACES, *disks):
+        if not _is_stored(top, mounts):
+            continue
         key = f"disk on {top}" if top.is_mount() else str(top)
-        below = {path: entry for path, entry in entries.items() if path.startswith(f"{top}/")}
+        entries_below = {
+            path: entry for path, entry in entries.items() if path.startswith(f"{top}/")
+        }
         before = shipped.cleaned.get(key)
-        with going_on():
-            Cleanup(_IMAGE, below, before, shipped, _ASIDE, mounts.is_overlay).run(top)
-            shipped.cleaned[key] = below
+        with noting_failure():
+            Cleanup(_IMAGE, entries_below, before, shipped, _ASIDE, mounts.is_overlay).run(top)
+            shipped.cleaned[key] = entries_below
     without_overlay = {
         path: entry
         for path, entry in entries.items()
         if entry.kind == DIRECTORY or not path.startswith(_PREFIXES)
     }
-    with going_on():
+    with noting_failure():
         var.follow(without_overlay, shipped, _ASIDE)
     shipped.own = set(filter(os.path.lexists, shipped.own))
-    with going_on():
+    with noting_failure():
         shipped.save(_STATE / "shipped.json")
-    for path in listed.get("following", ()):
-        with going_on():
+    for path in package_list.get("following", ()):
+        with noting_failure():
             mounts.provide(_IMAGE, Path(path))
-    return bool(failures)
+    return 1 if failures else 0
 
 
 def _is_stored(path: Path, mounts: Mounts) -> bool:
+    """Return whether a path is a directory in one of the places, and not in an overlay."""
     is_in_a_place = any(map(path.is_relative_to, _PLACES))
     return is_in_a_place and path.is_dir() and not mounts.is_overlay(path)
 

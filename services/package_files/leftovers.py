@@ -67,27 +67,27 @@ class Cleanup:
 
     def run(self, top: Path) -> None:
         """Remove the leftovers below `top`. Raises OSError."""
-        found = list(self._walk(top, time.monotonic() + _FIRST_SEARCH_S if self.is_first else 0))
+        search_deadline = time.monotonic() + _FIRST_SEARCH_S if self.is_first else 0
+        walked = list(self._walk(top, search_deadline))
         if self.is_first:
-            self.shipped.times |= self._presumed_times(found)
-        for path, info, parent in found:
+            self.shipped.times |= self._presumed_times(walked)
+        for path, info, parent in walked:
             if stat.S_ISREG(info.st_mode):
                 self._clean_file(top, path, info, parent)
-            elif (
-                str(path) in self.shipped.paths and stat.S_ISCHR(info.st_mode) and not info.st_rdev
-            ):
-                path.unlink()  # This is how an overlay hides a file that was deleted.
-        links = [path for path, info, _ in found if stat.S_ISLNK(info.st_mode)]
+            elif str(path) in self.shipped.paths and _is_whiteout(info):
+                path.unlink()
+        links = [path for path, info, _ in walked if stat.S_ISLNK(info.st_mode)]
+        # Removing a link can make those that lead to it stale.
         while stale := {path for path in links if self._is_stale_link(path)}:
             for path in stale:
-                self._remember(path, _link_key(path, path))
+                self._remember(path, _link_key(path))
                 path.unlink()
             links = [path for path in links if path not in stale]
-            self._remove_emptied(found)
+            self._remove_emptied(walked)
         for path in filter(self._is_outdated_copy, links):
             self._remove(path, keep=False)
-        self._remove_emptied(found)
-        self._resolve_clashes({top, *(path for path, _, _ in found if is_directory(path))})
+        self._remove_emptied(walked)
+        self._resolve_clashes({top, *(path for path, _, _ in walked if is_directory(path))})
 
     def _clean_file(
         self, top: Path, path: Path, info: os.stat_result, parent: os.stat_result
@@ -97,6 +97,7 @@ class Cleanup:
             if self.is_first and self._was_copied(top, path, info, parent):
                 self._remove(path, keep=True)
         elif info.st_mtime_ns in self.shipped.times or (self.is_first and not info.st_size):
+            # Presumably a copy. If only its owner or mode differs from the image's, it stays.
             is_same = self._kind(path) == FILE and filecmp.cmp(path, source, shallow=False)
             if not is_same or _access(info) == _access(source.stat()):
                 self._remove(path, keep=not is_same)
@@ -118,17 +119,22 @@ class Cleanup:
             if entry.kind == LINK:
                 if Path(name) in directories and not os.path.islink(name):
                     links = clashes.bridge(Path(name), self.entries)
-                    self.shipped.paths.update(_link_key(link, link) for link in links)
+                    self.shipped.paths.update(_link_key(link) for link in links)
             elif (old is None or old.kind != entry.kind) and Path(name).parent in directories:
                 clashes.make_way(Path(name), entry.kind)
 
     def _walk(self, directory: Path, deadline: float) -> Iterator[_Found]:
-        """Yield the contents of each directory before the directory."""
-        own = directory.stat()
+        """Yield the contents of each directory before the directory.
+
+        After `deadline`, only the directories that a release has shipped are searched.
+        """
+        directory_info = directory.stat()
         is_known = str(directory) in self.shipped.paths
-        for attribute in _OPAQUE if is_known else ():
-            with suppress(OSError):  # It was deleted and made again, which hides the image's.
-                os.removexattr(directory, attribute)
+        if is_known:
+            # A directory that was deleted and made again is opaque, and hides the image's files.
+            for attribute in _OPAQUE:
+                with suppress(OSError):
+                    os.removexattr(directory, attribute)
         for path in directory.iterdir():
             if not is_known and str(path) not in self.shipped.paths and time.monotonic() > deadline:
                 continue
@@ -138,13 +144,16 @@ class Cleanup:
                 if self.is_mounted(path):
                     continue
                 yield from self._walk(path, deadline)
-            yield path, info, own
+            yield path, info, directory_info
 
-    def _presumed_times(self, found: list[_Found]) -> set[int]:
-        """STATE records no reads, so the copies have kept the image's time of access too."""
+    def _presumed_times(self, walked: list[_Found]) -> set[int]:
+        """Return the timestamps that look like those of earlier images.
+
+        STATE records no reads, so the copies have kept the image's time of access too.
+        """
         return {
             info.st_mtime_ns
-            for path, info, _ in found
+            for path, info, _ in walked
             if info.st_atime_ns == info.st_mtime_ns
             and info.st_mtime_ns % _SECOND_NS == 0
             and in_image(self.image, path).is_file()
@@ -155,9 +164,9 @@ class Cleanup:
     ) -> bool:
         """Presume whether an earlier release has made a file that this one lacks."""
         application = in_image(self.image, top / path.relative_to(top).parts[0])
-        if info.st_mtime_ns not in self.shipped.times or not (
-            application.is_dir() or top.name == "www"
-        ):
+        if info.st_mtime_ns not in self.shipped.times:
+            return False
+        if not application.is_dir() and top.name != "www":
             return False
         # A directory that the machine has copied with `cp -a` is older than its files.
         is_as_old = parent.st_mtime > info.st_ctime - _COPYING_S
@@ -165,7 +174,7 @@ class Cleanup:
 
     def _is_stale_link(self, path: Path) -> bool:
         source = in_image(self.image, path)
-        if path.readlink() == source or _link_key(path, path) in self.shipped.paths:
+        if path.readlink() == source or _link_key(path) in self.shipped.paths:
             return True
         if not self.is_first:
             return False
@@ -175,10 +184,10 @@ class Cleanup:
             return target in self._removed or target in self.shipped.paths or not path.exists()
         return target in self._removed and not in_image(self.image, Path(target)).exists()
 
-    def _remove_emptied(self, found: list[_Found]) -> None:
+    def _remove_emptied(self, walked: list[_Found]) -> None:
         """Remove the empty directories of packages that this release no longer has."""
         emptied = {os.path.dirname(path) for path in self._removed}
-        for path, info, _ in found:
+        for path, info, _ in walked:
             is_shipped = str(path) in self.shipped.paths or str(path) in emptied
             if stat.S_ISDIR(info.st_mode) and is_shipped and self._kind(path) != DIRECTORY:
                 with suppress(OSError):
@@ -198,8 +207,13 @@ class Cleanup:
         self._removed.add(str(path))
 
 
-def _link_key(path: Path, link: Path) -> str:
-    return f"{path} -> {link.readlink()}"
+def _link_key(link: Path) -> str:
+    return f"{link} -> {link.readlink()}"
+
+
+def _is_whiteout(info: os.stat_result) -> bool:
+    """Return whether this is the device 0:0, with which an overlay hides a deleted file."""
+    return stat.S_ISCHR(info.st_mode) and info.st_rdev == 0
 
 
 def _access(info: os.stat_result) -> tuple[int, int, int]:

@@ -12,6 +12,10 @@ from services.package_files.leftovers import in_image, is_directory
 
 _SOURCE = "packages"
 _OPTIONS = "index=off,metacopy=off,redirect_dir=off"
+_DEVICE_FIELD = 2
+_PATH_FIELD = 4
+_SOURCE_FIELD = -2
+"""The fields of a line such as `61 25 0:40 / /var/opt/acme rw - overlay packages rw,index=off`."""
 
 
 class Mounts:
@@ -19,9 +23,9 @@ class Mounts:
 
     def __init__(self) -> None:
         rows = [line.split() for line in Path("/proc/self/mountinfo").read_bytes().splitlines()]
-        own = [row for row in rows if row[-2] == _SOURCE.encode()]
-        self._own = {os.makedev(*map(int, row[2].split(b":"))) for row in own}
-        self.others = sorted({_unescaped(row[4]) for row in rows if row not in own})
+        overlays = [row for row in rows if row[_SOURCE_FIELD] == _SOURCE.encode()]
+        self._own = {os.makedev(*map(int, row[_DEVICE_FIELD].split(b":"))) for row in overlays}
+        self.others = sorted({_unescaped(row[_PATH_FIELD]) for row in rows if row not in overlays})
 
     def is_overlay(self, directory: Path) -> bool:
         """Return whether a directory is in one of the packages' overlays."""
@@ -42,9 +46,10 @@ class Mounts:
         # An overlay would hide the owner's disks below it, and cannot be at the top of one.
         real = path.resolve()
         has_disks = any(mount.is_relative_to(real) for mount in self.others)
-        if has_disks or not (self.is_overlay(path) or _mount(source, real)):
-            for name in os.listdir(source):
-                self.provide(image, path / name)
+        if not has_disks and (self.is_overlay(path) or _mount(source, real)):
+            return
+        for name in os.listdir(source):
+            self.provide(image, path / name)
 
 
 def _mount(source: Path, path: Path) -> bool:

@@ -37,9 +37,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     messages = _kernel_messages(all_boots=options.all)
     groups = audit.group(messages)
     names = _container_names() if groups else {}
-    found = paths.find(group.denial for group in groups)
-    table = label_table.parse(_TABLE.read_text()) if found else []
-    reports = [report(group, names, found.get(group.denial, ""), table) for group in groups]
+    denied_paths = paths.find(group.denial for group in groups)
+    table = label_table.parse(_TABLE.read_text()) if denied_paths else []
+    reports = [report(group, names, denied_paths.get(group.denial, ""), table) for group in groups]
     if options.json:
         print(json.dumps(reports, indent=2))
     elif reports:
@@ -134,7 +134,8 @@ def _kernel_messages(*, all_boots: bool) -> list[tuple[float, str]]:
 def _container_names() -> dict[str, str]:
     """Return the names of the caller's containers by label. An engine that fails adds none."""
     names: dict[str, str] = {}
-    for engine in ("podman", "docker") if _DOCKER_PID.exists() else ("podman",):
+    engines = ("podman", "docker") if _DOCKER_PID.exists() else ("podman",)
+    for engine in engines:
         try:
             identifiers = _ask(engine, "ls", "--all", "--quiet").split()
             template = "--format={{.ProcessLabel}} {{.Name}}"

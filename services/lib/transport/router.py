@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from services.lib.transport import grpc
 from services.lib.transport.call_stats import ClientStats, MethodStats
@@ -17,6 +17,7 @@ from services.lib.transport.request_headers import RequestHeaders, RouteTarget
 from services.lib.transport.stream_calls import StreamCall
 
 _GRPC = b"application/grpc"
+_GRPC_END: Final = len(_GRPC)
 _ENCODINGS = (b"identity", b"gzip")
 _VERSION = "client-api-version"
 _UNKNOWN = "unknown"
@@ -41,7 +42,12 @@ class Router:
     def resolve(self, headers: RequestHeaders) -> RouteTarget:
         """Route a request by its headers."""
         content_type = next((v for k, v in headers.fields if k == b"content-type"), b"")
-        if not content_type.startswith(_GRPC) or content_type[16:17] not in (b"", b"+", b";"):
+        # The type may go on, as in `application/grpc+proto`, but `application/grpc-web` is another.
+        if not content_type.startswith(_GRPC) or content_type[_GRPC_END : _GRPC_END + 1] not in (
+            b"",
+            b"+",
+            b";",
+        ):
             return RouteTarget(HttpExchange, headers, self.http)
         route = Route(content_type)
         try:

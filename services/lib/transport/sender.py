@@ -67,7 +67,8 @@ class Sender:
         self._flows: dict[int, _SendState] = {}
         """State of the streams that sent data or got a WINDOW_UPDATE. Others need none."""
         self._ready: deque[_SendState] = deque()
-        self._window = self._initial_window = frames.DEFAULT_WINDOW
+        self._window = frames.DEFAULT_WINDOW
+        self._initial_window = frames.DEFAULT_WINDOW
         self._max_frame_size = frames.MIN_FRAME
         self._socket_ready = True
         self._encoder = Encoder(_INDEXED)
@@ -76,11 +77,18 @@ class Sender:
         """Frames that are delayed briefly so that they can share a write with a response."""
         self._delay_scheduled = False
         self._pumped = 0
+        """The bytes that `_pump` has taken from the queues since the last write."""
+
+        # The constant parts of a unary response, from `_cache_response_blocks`. A "word" is the
+        # start of a frame header: its length and its kind.
         self._reply_version = -1
+        """The `Encoder.version` for which they are valid."""
         self._response_prefix = struct.Struct("")
         self._response_suffix = struct.Struct("")
-        self._headers_word = self._trailers_word = 0
-        self._headers_block = self._trailers_block = b""
+        self._headers_word = 0
+        self._trailers_word = 0
+        self._headers_block = b""
+        self._trailers_block = b""
 
     # --- interface to the socket layer
 
@@ -115,7 +123,7 @@ class Sender:
         The request must have ended. The fast path uses header blocks that were encoded earlier.
         """
         length = len(payload)
-        size = length + 5
+        size = length + 5  # With gRPC's message prefix.
         sid = stream.sid
         if (
             size > self._max_frame_size
@@ -134,11 +142,25 @@ class Sender:
             self._wake()
         out.append(
             self._response_prefix.pack(
-                self._headers_word, 4, sid, self._headers_block, size << 8, 0, sid, 0, length
+                # The HEADERS frame.
+                self._headers_word,
+                frames.END_HEADERS,
+                sid,
+                self._headers_block,
+                # The header of the DATA frame, whose kind and flags are 0.
+                size << 8,
+                0,
+                sid,
+                # The message prefix: not compressed, and the length.
+                0,
+                length,
             )
         )
         out.append(payload)
-        out.append(self._response_suffix.pack(self._trailers_word, 5, sid, self._trailers_block))
+        flags = frames.END_HEADERS | frames.END_STREAM
+        out.append(
+            self._response_suffix.pack(self._trailers_word, flags, sid, self._trailers_block)
+        )
 
     def send_headers(self, stream: Stream, fields: tuple[Field, ...], end: bool = False) -> None:
         """Send response headers or trailers. Trailers are queued behind any pending data."""
@@ -184,9 +206,7 @@ class Sender:
             self._on_closed(stream)
 
     def backlog(self, stream: Stream) -> int:
-        """Return the number of the stream's bytes that are blocked by flow control or the
-        socket.
-        """
+        """Return how many of the stream's bytes are blocked by flow control or the socket."""
         flow = self._flows.get(stream.sid)
         return 0 if flow is None else flow.size
 
@@ -290,7 +310,7 @@ class Sender:
         flow.window -= size
         self.data_frames += 1
         flags = frames.END_STREAM if end else 0
-        self.emit(frames.FRAME_HEADER.pack(size << 8, flags, flow.stream.sid))
+        self.emit(frames.FRAME_HEADER.pack(size << 8 | frames.DATA, flags, flow.stream.sid))
         self._out.append(payload)
         if end:
             self._end(flow.stream)
@@ -334,17 +354,17 @@ class Sender:
             self._pumped += size
             self.queued -= size
             flow.size -= size
-            self._emit_data(flow, item[:size], size, False)
+            self._emit_data(flow, item[:size], size, end=False)
             if size < len(item):
                 items[0] = item[size:]
             else:
                 items.popleft()
             if flow.size <= self._limits.stream_high_water // 2:
                 flow.stream.writable()
-        item = items[0] if items else b""
+        item = items[0] if items else b""  # None would mean END_STREAM.
         if item is None:
             items.clear()
-            self._emit_data(flow, b"", 0, True)
+            self._emit_data(flow, b"", 0, end=True)
         elif isinstance(item, tuple):
             items.clear()
             self.send_headers(flow.stream, item, end=True)
@@ -363,9 +383,8 @@ class Sender:
         self.send_message(stream, (payload,))
         self.send_headers(stream, OK_TRAILERS, end=True)
         encoder = self._encoder
-        if encoder.version != self._reply_version and encoder.is_stable(
-            (*RESPONSE_HEADERS, *OK_TRAILERS)
-        ):
+        is_cache_stale = encoder.version != self._reply_version
+        if is_cache_stale and encoder.is_stable((*RESPONSE_HEADERS, *OK_TRAILERS)):
             self._cache_response_blocks(
                 encoder.encode(RESPONSE_HEADERS), encoder.encode(OK_TRAILERS)
             )

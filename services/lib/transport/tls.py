@@ -154,7 +154,8 @@ class TlsSource:
                 admission = _admission(self.config)
             except TlsError:
                 return self._context
-            self.generation += trusts_less(context, self._context)
+            if trusts_less(context, self._context):
+                self.generation += 1
             self._context = context
             self.admission = admission
             self._stamp = stamp

@@ -23,6 +23,11 @@ _FIN = 0x80
 _RESERVED = 0x70
 _MASKED = 0x80
 _CONTROL = 0x8
+_OPCODE = 0xF
+_MASK_BYTES = 4
+_LENGTH_IN_U16 = 126
+_LENGTH_IN_U64 = 127
+"""In place of a length, these say that it follows in two bytes or in eight."""
 _MAX_CONTROL_PAYLOAD = 125
 _VALID_CLOSE_CODES = frozenset({*range(1000, 1004), *range(1007, 1015)})
 """The close codes below 3000 that may be sent. 1005, 1006 and 1015 are for local use only."""
@@ -98,8 +103,8 @@ def frame(opcode: Opcode, data: bytes) -> bytes:
     if len(data) <= _MAX_CONTROL_PAYLOAD:
         return bytes((first, len(data))) + data
     if len(data) <= 0xFFFF:
-        return bytes((first, 126)) + _U16.pack(len(data)) + data
-    return bytes((first, 127)) + _U64.pack(len(data)) + data
+        return bytes((first, _LENGTH_IN_U16)) + _U16.pack(len(data)) + data
+    return bytes((first, _LENGTH_IN_U64)) + _U64.pack(len(data)) + data
 
 
 def close_frame(code: int | None, text: str = "") -> bytes:
@@ -129,8 +134,8 @@ class Reader:
             WebSocketError: the input is invalid, and the connection must be closed.
         """
         self._buffer += data
-        while not self.closed and (found := self._next()) is not None:
-            event = self._event(*found)
+        while not self.closed and (next_frame := self._next()) is not None:
+            event = self._event(*next_frame)
             if event is not None:
                 yield event
 
@@ -143,25 +148,26 @@ class Reader:
         second = buffer[1]
         _require(not first & _RESERVED, "a reserved bit is set")
         _require(bool(second & _MASKED), "the frame is not masked")
-        at = 2
+        header_bytes = 2
         length = second & ~_MASKED
         if first & _CONTROL:
             _require(bool(first & _FIN), "a control frame is fragmented")
             _require(length <= _MAX_CONTROL_PAYLOAD, "a control frame is too long")
-        for marker, layout in ((126, _U16), (127, _U64)):
-            if length == marker and at == 2:
-                if len(buffer) < at + layout.size:
-                    return None
-                (length,) = layout.unpack_from(buffer, at)
-                at += layout.size
+        if length in (_LENGTH_IN_U16, _LENGTH_IN_U64):
+            layout = _U16 if length == _LENGTH_IN_U16 else _U64
+            if len(buffer) < header_bytes + layout.size:
+                return None
+            (length,) = layout.unpack_from(buffer, header_bytes)
+            header_bytes += layout.size
         if self._size + length > self._limit and not first & _CONTROL:
             raise WebSocketError(CloseCode.TOO_LARGE, f"message exceeds {self._limit} bytes")
-        end = at + 4 + length
+        start = header_bytes + _MASK_BYTES
+        end = start + length
         if len(buffer) < end:
             return None
-        payload = _unmask(buffer[at : at + 4], bytes(memoryview(buffer)[at + 4 : end]))
+        payload = _unmask(buffer[header_bytes:start], bytes(memoryview(buffer)[start:end]))
         del buffer[:end]
-        return first & 0xF, bool(first & _FIN), payload
+        return first & _OPCODE, bool(first & _FIN), payload
 
     def _event(self, raw_opcode: int, final: bool, payload: bytes) -> Event | None:
         try:
@@ -188,19 +194,19 @@ class Reader:
         if not final:
             return None
         message = b"".join(self._parts)
-        text = self._opcode is Opcode.TEXT
+        is_text = self._opcode is Opcode.TEXT
         self._parts = []
         self._size = 0
         self._opcode = None
-        if text:
-            _decode(message)
+        if is_text:
+            _require_utf8(message)
         return Message(message)
 
 
 def _unmask(key: bytes | bytearray, payload: bytes) -> bytes:
     """XOR `payload` with the repeated masking key. One big-integer XOR is faster than a loop."""
     size = len(payload)
-    stream = (bytes(key) * (size // 4 + 1))[:size]
+    stream = (bytes(key) * (size // _MASK_BYTES + 1))[:size]
     return (int.from_bytes(payload, "big") ^ int.from_bytes(stream, "big")).to_bytes(size, "big")
 
 
@@ -210,11 +216,11 @@ def _close(payload: bytes) -> Close:
     _require(len(payload) >= 2, "truncated close code")
     (code,) = unpack_from(">H", payload)
     _require(code in _VALID_CLOSE_CODES or 3000 <= code < 5000, f"invalid close code {code}")
-    _decode(payload[2:])
+    _require_utf8(payload[2:])
     return Close(code)
 
 
-def _decode(data: bytes) -> None:
+def _require_utf8(data: bytes) -> None:
     try:
         data.decode("utf-8")
     except UnicodeDecodeError:

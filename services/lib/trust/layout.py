@@ -170,7 +170,7 @@ class Offer:
     @property
     def architecture_names(self) -> tuple[str, ...]:
         """The architectures that the release has, x86-64 first."""
-        return tuple(dict.fromkeys(each.architecture.name for each in self.all_files))
+        return tuple(dict.fromkeys(files.architecture.name for files in self.all_files))
 
     def of_flavor(self, flavor: str) -> Offer | None:
         """Like `of_variant`, for a flavor on x86-64."""
@@ -178,16 +178,18 @@ class Offer:
 
     def of_variant(self, variant: Variant) -> Offer | None:
         """Return the offer with a variant's slot and UKI, or None if the release lacks it."""
-        for each in self.all_files:
-            if each.variant == variant:
-                return replace(self, slot=each.slot, uki=each.uki, flavors=(), architectures=())
+        for files in self.all_files:
+            if files.variant == variant:
+                return replace(self, slot=files.slot, uki=files.uki, flavors=(), architectures=())
         return None
 
     def as_custom(self) -> dict[str, object]:
         """Return the `custom` field for the target of the release's manifest."""
         flavors = _flavor_fields(self.flavors)
         others = {
-            name: _flavor_fields(e for e in self.architectures if e.architecture.name == name)
+            name: _flavor_fields(
+                files for files in self.architectures if files.architecture.name == name
+            )
             for name in self.architecture_names[1:]
         }
         return {
@@ -237,33 +239,39 @@ class Channel:
 
     def offer(self, version: Version) -> Offer | None:
         """Return the offer for `version`, or None if the channel does not contain it."""
-        return next((each for each in self.offers if each.version == version), None)
+        return next((offer for offer in self.offers if offer.version == version), None)
 
 
 def delegated_channels(targets: Targets) -> tuple[str, ...]:
     """Return the channels that the top-level targets role delegates to, the built-in ones first."""
-    return tuple((targets.delegations.roles if targets.delegations else None) or ())
+    roles = targets.delegations.roles if targets.delegations else None
+    return tuple(roles or ())
 
 
 def previous_channel(channel: str) -> str:
     """Return the channel from which releases come, or an empty string for the first."""
-    return ("", *CHANNELS)[CHANNELS.index(channel)] if channel in CHANNELS else STABLE
+    if channel not in CHANNELS:
+        return STABLE
+    position = CHANNELS.index(channel)
+    return CHANNELS[position - 1] if position > 0 else ""
 
 
 def recommended_first(channels: Iterable[str]) -> tuple[str, ...]:
     """Sort channels for a newcomer: stable, a brand's own channels, beta and alpha."""
     ranks = {name: -number for number, name in enumerate(CHANNELS)}
-    return tuple(sorted(channels, key=lambda name: ranks.get(name, ranks[STABLE] + 0.5)))
+    just_after_stable = ranks[STABLE] + 0.5
+    return tuple(sorted(channels, key=lambda name: ranks.get(name, just_after_stable)))
 
 
 def labelled_keys(signed: Root | Targets) -> dict[str, Key]:
     """Return copies of the keys in root or targets metadata, by key ID, with labels merged in."""
     delegations = signed.delegations if isinstance(signed, Targets) else None
-    keys = signed.keys if isinstance(signed, Root) else delegations.keys if delegations else {}
+    delegated_keys = delegations.keys if delegations else {}
+    keys = signed.keys if isinstance(signed, Root) else delegated_keys
     labels = signed.unrecognized_fields.get(KEY_LABELS)
     labels = labels if isinstance(labels, dict) else {}
     return {
-        keyid: Key.from_dict(keyid, key.to_dict() | dict(_fields(labels.get(keyid))))
+        keyid: Key.from_dict(keyid, key.to_dict() | dict(_labels_in(labels.get(keyid))))
         for keyid, key in keys.items()
     }
 
@@ -276,10 +284,10 @@ def without_labels(key: Key) -> Key:
 
 def labels(keys: Iterable[Key]) -> dict[str, dict[str, object]]:
     """Return the value of the `KEY_LABELS` field for `keys`."""
-    return {key.keyid: dict(_fields(key.unrecognized_fields)) for key in keys}
+    return {key.keyid: dict(_labels_in(key.unrecognized_fields)) for key in keys}
 
 
-def _fields(value: object) -> Iterator[tuple[str, object]]:
+def _labels_in(value: object) -> Iterator[tuple[str, object]]:
     if isinstance(value, Mapping):
         yield from ((name, value[name]) for name in _LABELS if name in value)
 
@@ -312,7 +320,9 @@ def delta_name(old: Version, flavor: str = LEAN) -> str:
 def delta_flavor(path: str) -> str | None:
     """Return the `Variant.name` of the delta with this path, or None if it is not a delta's."""
     match = _DELTA.fullmatch(path)
-    label = match and (match["flavor"] or LEAN)
+    if match is None:
+        return None
+    label = match["flavor"] or LEAN
     return next((name for name, own in _DELTA_LABELS.items() if own == label), label)
 
 
@@ -453,15 +463,18 @@ def _json_object(value: object) -> Mapping[str, object]:
 
 
 def _flavor_files(value: object, architecture: Architecture) -> tuple[FlavorFiles, ...]:
-    found = ((name, _json_object(files)) for name, files in sorted(_json_object(value).items()))
+    flavors = ((name, _json_object(files)) for name, files in sorted(_json_object(value).items()))
     return tuple(
         FlavorFiles(name, _blob(files["slot"]), _blob(files["uki"]), architecture)
-        for name, files in found
+        for name, files in flavors
     )
 
 
 def _flavor_fields(files: Iterable[FlavorFiles]) -> dict[str, object]:
-    return {e.flavor: {"slot": _blob_fields(e.slot), "uki": _blob_fields(e.uki)} for e in files}
+    return {
+        entry.flavor: {"slot": _blob_fields(entry.slot), "uki": _blob_fields(entry.uki)}
+        for entry in files
+    }
 
 
 def _blob(value: object) -> Blob:

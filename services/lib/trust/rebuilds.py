@@ -81,23 +81,26 @@ def require(
         )
     if not policy.required:
         return
-    wanted = {_name(each): each.sha256 for each in needed}
+    wanted = {_name(file): file.sha256 for file in needed}
     rebuilders = _independent(policy, _vendor_keys(session, channel, version, wanted))
-    keys = {key: rebuilder for rebuilder in rebuilders for key in rebuilder.keys}
+    owners = {key: rebuilder for rebuilder in rebuilders for key in rebuilder.keys}
     kept = _Kept(session.source.kept_statements, version)
-    seen: dict[bytes, list[statements.Rebuild]] = {}
+    rebuilds_by_key: dict[bytes, list[statements.Rebuild]] = {}
     latest = datetime.datetime.now(datetime.UTC) + CLOCK_TOLERANCE
     error = None
-    for batch in _candidates(session, version, keys, kept):
+    for batch in _candidates(session, version, owners, kept):
         for key, bundle in batch:
             if rebuild := statements.verified(bundle, key, version):
-                seen.setdefault(key, []).append(rebuild)
-        found: dict[Rebuilder, list[_Digests]] = {rebuilder: [] for rebuilder in rebuilders}
-        for key, own in seen.items():
-            rebuild = statements.decisive(own, latest)
-            found[keys[key]].append(rebuild.digests)
+                rebuilds_by_key.setdefault(key, []).append(rebuild)
+        digests_by_rebuilder: dict[Rebuilder, list[_Digests]] = {
+            rebuilder: [] for rebuilder in rebuilders
+        }
+        for key, rebuilds in rebuilds_by_key.items():
+            rebuild = statements.decisive(rebuilds, latest)
+            digests_by_rebuilder[owners[key]].append(rebuild.digests)
             kept.put(key, rebuild.bundle)
-        if not (error := shortfall(version, wanted, policy.required, found)):
+        error = shortfall(version, wanted, policy.required, digests_by_rebuilder)
+        if not error:
             return
     if error:
         raise error
@@ -111,26 +114,29 @@ def shortfall(
 ) -> NotReproducedError | None:
     """Return what is missing, given the digests in each rebuilder's verified statements."""
     agreed = {
-        rebuilder: {name for each in built for name in wanted if each.get(name) == wanted[name]}
+        rebuilder: {
+            name for digests in built for name in wanted if digests.get(name) == wanted[name]
+        }
         for rebuilder, built in found.items()
     }
     counts = {name: sum(name in names for names in agreed.values()) for name in wanted}
-    short = {name for name, count in counts.items() if count < required}
-    if not short:
+    short_files = {name for name, count in counts.items() if count < required}
+    if not short_files:
         return None
     silent = []
     reasons = []
     disputed = False
     for rebuilder, built in found.items():
-        lacking = short - agreed[rebuilder]
-        if different := {name for name in lacking for each in built if each.get(name)}:
+        lacking = short_files - agreed[rebuilder]
+        if different := {name for name in lacking for digests in built if digests.get(name)}:
             reasons.append(f"{rebuilder.name} got another digest for {_some(different)}")
             disputed = True
         elif lacking and built:
             reasons.append(f"{rebuilder.name} has not built {_some(lacking)}")
         elif lacking:
             silent.append(rebuilder.name)
-    reasons += [f"no statement from {', '.join(silent)}"] if silent else []
+    if silent:
+        reasons.append(f"no statement from {', '.join(silent)}")
     signed = min(counts.values())
     hint = (
         "ask the vendor and the rebuilder why the builds differ"
@@ -159,16 +165,16 @@ def _name(file: Blob | Target) -> str:
 
 def _independent(policy: RebuilderPolicy, vendor: set[str]) -> list[Rebuilder]:
     """Return the rebuilders that have none of the vendor's keys. Raises RebuilderPolicyError."""
-    own = [
+    of_vendor = [
         rebuilder
         for rebuilder in policy.rebuilders
         if vendor.intersection(map(statements.key_id, rebuilder.keys))
     ]
-    others = [rebuilder for rebuilder in policy.rebuilders if rebuilder not in own]
+    others = [rebuilder for rebuilder in policy.rebuilders if rebuilder not in of_vendor]
     if len(others) < policy.required:
         raise RebuilderPolicyError(
             f"{KEY}={policy.required} cannot be met: the release's own key does not count"
-            f" ({', '.join(each.name for each in own)}), which leaves"
+            f" ({', '.join(rebuilder.name for rebuilder in of_vendor)}), which leaves"
             f" {counted(len(others), 'rebuilder')}",
             f"add the public key of an independent rebuilder to {DIRECTORY}",
         )
@@ -183,20 +189,22 @@ def _vendor_keys(session: Session, channel: str, version: Version, names: _Diges
     keys = (*labelled_keys(session.root).values(), *labelled_keys(session.targets).values())
     pems = [str(key.keyval.get("public", "")).encode() for key in keys]
     for path, file in session.targets.targets.items():
-        signs = path.startswith(f"{KEYS}/") and custom_fields(file.custom).get("usage")
-        if signs == "artifacts" and (target := session.find(path)):
+        if not path.startswith(f"{KEYS}/"):
+            continue
+        usage = custom_fields(file.custom).get("usage")
+        if usage == "artifacts" and (target := session.find(path)):
             pems.append(session.read(target))
-    found = set()
+    key_ids = set()
     for pem in pems:
         with suppress(ValueError, UnsupportedAlgorithm):  # Ed25519 keys are not in PEM.
             key = load_pem_public_key(pem)
             der = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-            found.add(statements.key_id(der))
+            key_ids.add(statements.key_id(der))
     signatures = {name + statements.SUFFIX for name in names}
     for target in session.files(channel, version):
         if _name(target) in signatures and target.size <= statements.MAX_BYTES:
-            return found | {statements.claimed_key_id(session.read(target)) or ""}
-    return found
+            return key_ids | {statements.claimed_key_id(session.read(target)) or ""}
+    return key_ids
 
 
 def _candidates(
@@ -216,9 +224,8 @@ def _candidates(
     if any(bundle for _, bundle in copies):
         yield batch
         batch = []
-    for path in statements.listed_paths(
-        version, _download(session, statements.index_path(version))
-    ):
+    index = _download(session, statements.index_path(version))
+    for path in statements.listed_paths(version, index):
         bundle = _download(session, path)
         if key := by_id.get(statements.claimed_key_id(bundle) or ""):
             batch.append((key, bundle))
@@ -253,8 +260,8 @@ class _Kept:
         with suppress(OSError):  # The repository still has it.
             self._directory.mkdir(parents=True, exist_ok=True)
             files.write(self._directory / _file(key), bundle)
-            others = [each for each in self._directory.parent.iterdir() if each != self._directory]
-            others.sort(key=lambda each: each.stat().st_mtime_ns, reverse=True)
+            others = [path for path in self._directory.parent.iterdir() if path != self._directory]
+            others.sort(key=lambda path: path.stat().st_mtime_ns, reverse=True)
             for old in others[_KEPT_RELEASES - 1 :]:
                 shutil.rmtree(old)
 

@@ -21,8 +21,8 @@ class Source:
     """The location of a repository: its metadata and targets URLs, and the fetcher to use.
 
     `base` is the URL of the common parent directory, or empty if there is none. `expiry` says how
-    old the metadata from this source may be. `policy` names the rebuilders who must have reproduced
-    its files, and `kept_statements` is a directory for their statements. See `rebuilds`.
+    old the metadata from this source may be. `rebuilder_policy` says who must have reproduced its
+    files, and `kept_statements` is a directory for their statements. See `rebuilds`.
     """
 
     metadata: str
@@ -53,7 +53,8 @@ class Source:
         if reference.is_registry(place):
             _, user, password = reference.split_login(place)
             http = fetcher if isinstance(fetcher, HttpFetcher) else HttpFetcher()
-            http.client.login = (user, password) if user else http.client.login
+            if user:
+                http.client.login = (user, password)
             store = RegistryStore(reference.parse(place), http, podman or Places())
             return cls._below(OciFetcher.BASE, OciFetcher(store))
         reader = fetcher or DirectoryFetcher(Path(place))

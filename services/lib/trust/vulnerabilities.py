@@ -75,10 +75,10 @@ class Assessment:
     @cached_property
     def by_id(self) -> Mapping[str, tuple[Vulnerability, ...]]:
         """The entries of each ID. An ID has several if it is in several packages."""
-        found: dict[str, tuple[Vulnerability, ...]] = {}
-        for each in self.vulnerabilities:
-            found[each.id] = (*found.get(each.id, ()), each)
-        return found
+        entries: dict[str, tuple[Vulnerability, ...]] = {}
+        for entry in self.vulnerabilities:
+            entries[entry.id] = (*entries.get(entry.id, ()), entry)
+        return entries
 
     def mentions(self, name: str) -> bool:
         """Return whether a vulnerability was examined for this release."""
@@ -123,8 +123,14 @@ def is_id(text: str) -> bool:
 
 def most_severe_first(found: Iterable[Vulnerability]) -> list[Vulnerability]:
     """Sort by severity, and then from the newest ID to the oldest."""
-    newest = sorted(found, key=lambda each: (each.id[:8], len(each.id), each.id), reverse=True)
-    return sorted(newest, key=lambda each: severity_rank(each.severity))
+    newest = sorted(found, key=_id_order, reverse=True)
+    return sorted(newest, key=lambda entry: severity_rank(entry.severity))
+
+
+def _id_order(entry: Vulnerability) -> tuple[str, int, str]:
+    """Order by year, and then by number. The length puts CVE-2026-10000 after CVE-2026-9999."""
+    up_to_year = entry.id[: len("CVE-2026")]
+    return up_to_year, len(entry.id), entry.id
 
 
 def severity_rank(severity: str) -> int:
@@ -167,7 +173,7 @@ def _vulnerability(entry: Mapping[str, object]) -> Vulnerability:
     texts = {name: _text(entry[name]) for name in _TEXTS}
     if not isinstance(parts, list) or not is_id(texts["id"]):
         raise ValueError("an entry is malformed")
-    datetime.datetime.fromisoformat(texts["since"])
+    datetime.datetime.fromisoformat(texts["since"])  # It raises if the time is malformed.
     return Vulnerability(**texts, parts=tuple(map(_text, parts)))
 
 

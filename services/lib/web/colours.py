@@ -12,6 +12,8 @@ MIN_CONTRAST = 4.5
 
 _BASIC = (0, 205)
 _CUBE = (0, 95, 135, 175, 215, 255)
+_FIRST_IN_CUBE = 16
+_FIRST_GREY = 232
 _BLACK = (0, 0, 0)
 _WHITE = (255, 255, 255)
 
@@ -28,22 +30,24 @@ def to_hex(colour: Colour) -> str:
 
 def from_ansi(ansi: str) -> Colour | None:
     """Return the foreground colour of an ANSI_COLOR value (os-release(5)), or None if unset."""
-    if match := re.search(r"\b38;2;(\d+);(\d+);(\d+)", ansi):
+    if match := re.search(r"\b38;2;(\d+);(\d+);(\d+)", ansi):  # Red, green and blue.
         return min(int(match[1]), 255), min(int(match[2]), 255), min(int(match[3]), 255)
-    if match := re.search(r"\b38;5;(\d+)", ansi):
+    if match := re.search(r"\b38;5;(\d+)", ansi):  # One of 256 colours.
         return _indexed(min(int(match[1]), 255))
-    if match := re.search(r"\b[39]([0-7])\b", ansi):
+    if match := re.search(r"\b[39]([0-7])\b", ansi):  # One of 8 colours, normal or bright.
         return _indexed(int(match[1]))
     return None
 
 
 def _indexed(number: int) -> Colour:
-    if number < 16:
-        return _BASIC[number & 1], _BASIC[number >> 1 & 1], _BASIC[number >> 2 & 1]
-    if number < 232:
-        red, rest = divmod(number - 16, 36)
-        return _CUBE[red], _CUBE[rest // 6], _CUBE[rest % 6]
-    grey = 8 + 10 * (number - 232)
+    """Return a colour of xterm's palette: 16 basic ones, a cube of 6 x 6 x 6, and 24 greys."""
+    if number < _FIRST_IN_CUBE:  # The lowest three bits switch on red, green and blue.
+        return _BASIC[number & 1], _BASIC[(number >> 1) & 1], _BASIC[(number >> 2) & 1]
+    if number < _FIRST_GREY:
+        red, rest = divmod(number - _FIRST_IN_CUBE, 36)
+        green, blue = divmod(rest, 6)
+        return _CUBE[red], _CUBE[green], _CUBE[blue]
+    grey = 8 + 10 * (number - _FIRST_GREY)
     return grey, grey, grey
 
 
@@ -54,6 +58,7 @@ def contrast(one: Colour, other: Colour) -> float:
 
 
 def _luminance(colour: Colour) -> float:
+    """Return the relative luminance, by the formula of WCAG 2."""
     parts = (part / 255 for part in colour)
     red, green, blue = (
         part / 12.92 if part <= 0.04045 else math.pow((part + 0.055) / 1.055, 2.4) for part in parts
@@ -63,16 +68,16 @@ def _luminance(colour: Colour) -> float:
 
 def with_contrast(colour: Colour, *backgrounds: Colour) -> Colour:
     """Darken or lighten a colour until it has enough contrast with all of the backgrounds."""
-    end = max(
+    extreme = max(
         _BLACK,
         _WHITE,
-        key=lambda each: min(contrast(each, background) for background in backgrounds),
+        key=lambda candidate: min(contrast(candidate, background) for background in backgrounds),
     )
-    for step in range(101):
-        moved = _mixed(colour, end, step / 100)
+    for percent in range(101):
+        moved = _mixed(colour, extreme, percent / 100)
         if all(contrast(moved, background) >= MIN_CONTRAST for background in backgrounds):
             return moved
-    return end
+    return extreme
 
 
 def _mixed(one: Colour, other: Colour, share: float) -> Colour:
