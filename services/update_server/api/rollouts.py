@@ -65,10 +65,10 @@ async def list_rollouts(
     """List rollouts, newest first."""
     table = schema.rollouts
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, table, query.app_id, query.group_id)
-        newest = table.select().where(mine).order_by(table.c.id.desc())
-        found, total = await routing.page(conn, newest, query)
-        loaded = [rows.load(model.Rollout, row) for row in found]
+        is_visible = await access.scoped(conn, table, query.app_id, query.group_id)
+        newest = table.select().where(is_visible).order_by(table.c.id.desc())
+        page, total = await routing.page(conn, newest, query)
+        loaded = [rows.load(model.Rollout, row) for row in page]
         return items([await _describe(access, conn, rollout) for rollout in loaded], total)
 
 
@@ -200,6 +200,7 @@ async def _describe(access: Access, conn: AsyncConnection, rollout: model.Rollou
 async def _steer(
     access: Access, rollout_id: int, step: _Step, verb: str, **details: Any
 ) -> Rollout:
+    """Apply an operator's step to a rollout, and log it as `rollout.VERB`."""
     async with access.db.write() as conn:
         old = await find(access, conn, rollout_id)
         access.caller.require(Role.OPERATOR, old.app_id, old.group_id)
@@ -225,14 +226,14 @@ async def _initiator(access: Access, conn: AsyncConnection, rollout: model.Rollo
         return audit.Actor(rollout.created_by, subject=rollout.creator_subject)
     group = await _group(access, conn, rollout.app_id, rollout.group_id)
     log = schema.audit.c
-    of_channel = log.action.in_(("channel.created", "channel.updated")) & (
-        log.target == group.channel
-    )
+    is_channel_change = log.action.in_(("channel.created", "channel.updated"))
+    of_channel = is_channel_change & (log.target == group.channel)
     of_group = (log.action == "group.updated") & (log.group_id == group.id)
     changes = schema.audit.select().where(log.app_id == rollout.app_id, of_channel | of_group)
     for entry in await conn.execute(changes.order_by(log.id.desc())):
-        changed = {*entry.details, *entry.details.get("policy", ())}
+        changed_settings = {*entry.details, *entry.details.get("policy", ())}
         just_before = 0 <= rollout.created_at - entry.time < _FOLLOW_SECONDS
-        if entry.details.get("version") == rollout.version or (just_before and changed & _CHOICES):
+        named_the_version = entry.details.get("version") == rollout.version
+        if named_the_version or (just_before and changed_settings & _CHOICES):
             return audit.Actor(entry.actor, subject=entry.subject)
     return audit.SERVER

@@ -84,13 +84,15 @@ async def page(
     conn: AsyncConnection, query: sa.Select[Any], paging: Paging, total: int | None = None
 ) -> tuple[Sequence[sa.Row[Any]], int]:
     """Return one page of an ordered query, and the number of all its rows."""
-    found = (await conn.execute(query.limit(paging.limit).offset(paging.offset))).all()
-    if total is None and len(found) < paging.limit and (found or not paging.offset):
-        total = paging.offset + len(found)
+    rows = (await conn.execute(query.limit(paging.limit).offset(paging.offset))).all()
+    # The last page gives the total without a count. An empty page may lie beyond the end.
+    is_beyond_end = not rows and paging.offset > 0
+    if total is None and len(rows) < paging.limit and not is_beyond_end:
+        total = paging.offset + len(rows)
     if total is None:
         count = sa.select(sa.func.count()).select_from(query.order_by(None).subquery())
         total = (await conn.execute(count)).scalar_one()
-    return found, total
+    return rows, total
 
 
 def matching(table: sa.Table, query: Input, *names: str) -> list[sa.ColumnElement[bool]]:
@@ -154,6 +156,7 @@ class _Route(APIRoute):
                 raise InvalidError("this request takes no body")
         if request.query_params and not self.dependant.query_params:
             raise InvalidError(f"unknown query parameter {next(iter(request.query_params))}")
+        # The body has been consumed, so it is replayed for FastAPI.
         pending = [{"type": "http.request", "body": body}]
 
         async def receive() -> Message:
@@ -181,9 +184,12 @@ async def _read(request: Request) -> bytes:
 
 
 def _require_text(value: object) -> None:
-    """Refuse the characters that PostgreSQL cannot store."""
-    if isinstance(value, dict | list):
-        for inner in [*value, *value.values()] if isinstance(value, dict) else value:
+    """Refuse NUL and surrogates anywhere in a JSON value: PostgreSQL cannot store them."""
+    if isinstance(value, dict):
+        for inner in [*value, *value.values()]:
+            _require_text(inner)
+    elif isinstance(value, list):
+        for inner in value:
             _require_text(inner)
     elif isinstance(value, str) and any(c == "\0" or "\ud800" <= c <= "\udfff" for c in value):
         raise InvalidError("the request contains a NUL character or invalid Unicode")
@@ -226,9 +232,11 @@ async def error_response(request: Request, error: Exception) -> Response:
 
 
 def _problem(error: dict[str, Any]) -> str:
-    name = ".".join(map(str, error["loc"][1:])) or f"the {error['loc'][0]}"
+    """Describe a validation error. Its `loc` is like ("body", "policy", "percent")."""
+    part, *keys = error["loc"]
+    name = ".".join(map(str, keys)) or f"the {part}"
     if error["type"] in ("extra_forbidden", "unexpected_keyword_argument"):
-        return f"unknown {'query parameter' if error['loc'][0] == 'query' else 'key'} {name}"
+        return f"unknown {'query parameter' if part == 'query' else 'key'} {name}"
     if error["type"] == "missing":
         return f"{name} is missing"
     if error["type"] == "string_pattern_mismatch" and error["ctx"]["pattern"] == _NAME:

@@ -70,7 +70,7 @@ async def log_in(access: Authenticated, request: Request, response: Response) ->
     """Exchange the bearer token for a session cookie, which lasts 12 hours."""
     if not tokens.presented(request.headers.get("Authorization")):
         raise UnauthenticatedError("a session cannot be renewed", "log in again")
-    await _open_session(access, request, response, "token")
+    await _open_session(access, request, response, method="token")
     return await whoami(access)
 
 
@@ -80,7 +80,7 @@ async def log_out(access: Authenticated, request: Request, response: Response) -
     async with access.db.write() as conn:
         session = {"id": access.caller.token_id, "kind": "session"}
         await conn.execute(sa.delete(schema.tokens).filter_by(**session))
-    _set_cookie(request, response, SESSION_COOKIE, "", 0)
+    _set_cookie(request, response, SESSION_COOKIE, "", seconds=0)
 
 
 async def start_login(request: Request) -> Response:
@@ -111,10 +111,10 @@ async def finish_login(request: Request) -> Response:
         subject = str(claims["sub"])
         user = await _own_name(request, user, subject)
         access = access_for(request, Caller(user, grants, subject=subject))
-        await _open_session(access, request, response, "oidc")
+        await _open_session(access, request, response, method="oidc")
     except StrakeError as error:
         response = _failure_page(error)
-    _set_cookie(request, response, _ATTEMPT_COOKIE, "", 0)
+    _set_cookie(request, response, _ATTEMPT_COOKIE, "", seconds=0)
     return response
 
 
@@ -128,8 +128,8 @@ async def _own_name(request: Request, user: str, subject: str) -> str:
         sa.func.lower(log.actor) == user.lower(),
     )
     async with server_of(request).db.read() as conn:
-        first = await conn.scalar(logins.order_by(log.id).limit(1))
-    return user if first in (None, subject) else f"{user} ({subject})"
+        first_subject = await conn.scalar(logins.order_by(log.id).limit(1))
+    return user if first_subject in (None, subject) else f"{user} ({subject})"
 
 
 def _provider(request: Request) -> oidc.Provider:
@@ -140,6 +140,7 @@ def _provider(request: Request) -> oidc.Provider:
 
 
 def _attempt(request: Request) -> oidc.Attempt:
+    """Return the login attempt in the cookie, whose first part must be the request's `state`."""
     parts = request.cookies.get(_ATTEMPT_COOKIE, "").split(".")
     state = request.query_params.get("state", "").encode()
     if len(parts) != 3 or not secrets.compare_digest(parts[0].encode(), state):
@@ -169,7 +170,8 @@ async def _open_session(access: Access, request: Request, response: Response, me
 def _set_cookie(request: Request, response: Response, name: str, value: str, seconds: int) -> None:
     base = urlsplit(_base_url(request))
     origin = request.headers.get("Origin", "").lower()
-    if origin and f"://{base.hostname}:" not in f"{origin}:":
+    has_same_host = f"://{base.hostname}:" in f"{origin}:"  # with or without a port
+    if origin and not has_same_host:
         # The browser uses another URL than --public-url, such as an SSH tunnel's.
         base = base._replace(scheme=origin.partition(":")[0], path="")
     # With "strict", a browser would not send the cookies when it returns from the provider.

@@ -36,8 +36,9 @@ _FAILURES = (State.FAILED.value, State.ROLLED_BACK.value, State.SILENT.value)
 _MAX_CAUSES = 50
 _EXAMPLES = 5
 _DAY = 86400
-_POINTS, _MAX_POINTS = 240, 5000
-"""The number of samples in a history if no resolution is given, and the highest number."""
+_POINTS = 240
+"""The number of samples in a history if no resolution is given."""
+_MAX_POINTS = 5000
 
 
 class Period(Scope):
@@ -52,7 +53,8 @@ class Series(Period):
 
     def bounds(self, now: float) -> tuple[float, float]:
         end = now if self.end is None else self.end
-        return end - _DAY if self.start is None else self.start, end
+        start = end - _DAY if self.start is None else self.start
+        return start, end
 
 
 class VersionCount(BaseModel):
@@ -103,8 +105,12 @@ class Waiting(BaseModel):
 
 def seen_within(period: Period) -> list[sa.ColumnElement[bool]]:
     """Return the conditions for the machines whose last request was in a period."""
-    bounds = [] if period.start is None else [machines.c.last_seen >= period.start]
-    return bounds + ([] if period.end is None else [machines.c.last_seen <= period.end])
+    bounds: list[sa.ColumnElement[bool]] = []
+    if period.start is not None:
+        bounds.append(machines.c.last_seen >= period.start)
+    if period.end is not None:
+        bounds.append(machines.c.last_seen <= period.end)
+    return bounds
 
 
 @router.get("/versions")
@@ -118,11 +124,13 @@ async def count_versions(
     number = sa.func.count() if bounds else sa.func.sum(tallies.c.machines)
     key = table.c.app_id, table.c.group_id, table.c.version
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, table, query.app_id, query.group_id)
-        counts = sa.select(*key, number.label("machines")).where(mine, *(bounds or [PRESENT]))
-        found = [VersionCount(**row._asdict()) for row in await conn.execute(counts.group_by(*key))]
+        is_visible = await access.scoped(conn, table, query.app_id, query.group_id)
+        counts = sa.select(*key, number.label("machines")).where(is_visible, *(bounds or [PRESENT]))
+        results = [
+            VersionCount(**row._asdict()) for row in await conn.execute(counts.group_by(*key))
+        ]
     return items(
-        sorted(found, key=lambda row: (row.app_id, row.group_id, version_key(row.version)))
+        sorted(results, key=lambda row: (row.app_id, row.group_id, version_key(row.version)))
     )
 
 
@@ -130,26 +138,34 @@ async def count_versions(
 async def get_history(access: Authenticated, query: Annotated[Series, Query()]) -> Items[Sample]:
     """Count machines by version and by state over time."""
     start, end = query.bounds(access.now)
-    versions, states = (defaultdict[float, Counter[str]](Counter) for _ in range(2))
+    versions = defaultdict[float, Counter[str]](Counter)
+    states = defaultdict[float, Counter[str]](Counter)
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, schema.groups, query.app_id, query.group_id)
+        is_visible = await access.scoped(conn, schema.groups, query.app_id, query.group_id)
         # The groups' samples add up only if they have the same times. So one step is chosen for all
         # groups, from the oldest sample that any of them has in the period.
-        stored = schema.samples.c.time
-        within = sa.select(sa.func.min(stored)).where(stored.between(int(start), int(end)))
-        scope = schema.samples.c.app_id == schema.groups.c.app_id
-        scope &= schema.samples.c.group_id == schema.groups.c.id
-        oldest = within.where(scope).scalar_subquery().label("oldest")
-        chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id, oldest).where(mine)
-        found = [row for row in await conn.execute(chosen) if row.oldest is not None]
-        length = min(end, access.now) - min((row.oldest for row in found), default=end)
+        sample_time = schema.samples.c.time
+        earliest = sa.select(sa.func.min(sample_time)).where(
+            sample_time.between(int(start), int(end))
+        )
+        of_group = schema.samples.c.app_id == schema.groups.c.app_id
+        of_group &= schema.samples.c.group_id == schema.groups.c.id
+        oldest = earliest.where(of_group).scalar_subquery().label("oldest")
+        chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id, oldest).where(is_visible)
+        sampled_groups = [row for row in await conn.execute(chosen) if row.oldest is not None]
+        period_s = min(end, access.now) - min((row.oldest for row in sampled_groups), default=end)
         # `step` is the number of seconds between two samples of the result.
-        step = max(query.resolution or length / _POINTS, length / _MAX_POINTS)
-        for group in found:
+        step = max(query.resolution or period_s / _POINTS, period_s / _MAX_POINTS)
+        for group in sampled_groups:
             for sample in await samples.history(conn, group.app_id, group.id, start, end, step):
                 versions[sample.time].update(sample.versions)
                 states[sample.time].update(sample.states)
-    return items([Sample(time=t, versions=versions[t], states=states[t]) for t in sorted(versions)])
+    return items(
+        [
+            Sample(time=time, versions=versions[time], states=states[time])
+            for time in sorted(versions)
+        ]
+    )
 
 
 @router.get("/event-counts")
@@ -159,39 +175,39 @@ async def count_events(
     """Count the Omaha events that machines sent over time, by default per minute."""
     step = query.resolution or 60
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, events, query.app_id, query.group_id)
+        is_visible = await access.scoped(conn, events, query.app_id, query.group_id)
         slot = (sa.func.floor(events.c.time / step) * step).label("time")
         sent = (
             sa.select(slot, events.c.version, events.c.event_type, events.c.event_result)
-            .where(mine, events.c.time.between(*query.bounds(access.now)))
+            .where(is_visible, events.c.time.between(*query.bounds(access.now)))
             .where(events.c.event_type.is_not(None), events.c.event_result.is_not(None))
             .subquery()
         )
         counts = sa.select(sent, sa.func.count().label("events")).group_by(*sent.c)
-        found = await conn.execute(counts.order_by(*sent.c))
-    return items([EventCount(**row._asdict()) for row in found])
+        results = await conn.execute(counts.order_by(*sent.c))
+    return items([EventCount(**row._asdict()) for row in results])
 
 
 @router.get(f"{_GROUP}/waiting")
 async def count_waiting(access: Authenticated, app_id: AppId, group_id: str) -> Items[Waiting]:
     """Count a group's machines by the reason for which they wait, most frequent first."""
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, tallies, app_id, group_id)
+        is_visible = await access.scoped(conn, tallies, app_id, group_id)
         number = sa.func.sum(tallies.c.machines).label("total")
         counts = (
             sa.select(tallies.c.reason, sa.func.max(tallies.c.state).label("state"), number)
-            .where(mine, PRESENT, tallies.c.reason.not_in(("", Reason.UP_TO_DATE)))
+            .where(is_visible, PRESENT, tallies.c.reason.not_in(("", Reason.UP_TO_DATE)))
             .group_by(tallies.c.reason)
             .order_by(number.desc(), tallies.c.reason)
         )
         # Each reason gets the sentence that one of its machines was told. `state` is any state that
         # has machines with that reason, and only narrows the search for such a machine.
         told = sa.select(machines.c.reason_text).filter_by(app_id=app_id, group_id=group_id)
-        found = []
+        results = []
         for row in await conn.execute(counts):
             text = await conn.scalar(told.filter_by(state=row.state, reason=row.reason).limit(1))
-            found.append(Waiting(reason=row.reason, text=text or "", machines=row.total))
-    return items(found)
+            results.append(Waiting(reason=row.reason, text=text or "", machines=row.total))
+    return items(results)
 
 
 @router.get(f"{_GROUP}/failures")
@@ -199,11 +215,11 @@ async def count_failures(access: Authenticated, app_id: AppId, group_id: str) ->
     """Count the machines whose last update failed, for the 50 most frequent causes."""
     machine = machines.c
     async with access.db.read() as conn:
-        mine = await access.scoped(conn, machines, app_id, group_id)
+        is_visible = await access.scoped(conn, machines, app_id, group_id)
         failed = sa.select(
             machine.state, machine.error_code, machine.id, machine.error_text.label("detail")
         )
-        failed = failed.where(mine, _is_failure(machine.state, machine.error_text))
+        failed = failed.where(is_visible, _is_failure(machine.state, machine.error_text))
         return await _by_cause(conn, app_id, failed)
 
 
@@ -269,7 +285,7 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
     number = sa.func.count(failed.c.id.distinct())
     counts = sa.select(*key, number.label("total")).group_by(*key).order_by(number.desc(), *key)
     causes = (await conn.execute(counts)).all()
-    found = []
+    failures = []
     for cause in causes[:_MAX_CAUSES]:
         state = cause.state
         code = cause.error_code
@@ -296,8 +312,8 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
             variants=variants,
             examples=[Example(id=name, alias=aliases.get(name, "")) for name in details],
         )
-        found.append(failure)
-    return items(found, len(causes))
+        failures.append(failure)
+    return items(failures, len(causes))
 
 
 def _cause(state: str, code: int | None) -> str:

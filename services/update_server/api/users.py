@@ -70,12 +70,12 @@ async def create_token(access: Authenticated, new: NewToken) -> CreatedToken:
     """Create an API token, or with the role `machine` a machine credential."""
     access.caller.require(Role.ADMIN)
     grants = list(dict.fromkeys(map(Grant.parse, new.roles)))
-    for_machines = {grant.role is Role.MACHINE for grant in grants}
-    if len(for_machines) > 1:
+    has_machine_role = any(grant.role is Role.MACHINE for grant in grants)
+    if has_machine_role and any(grant.role is not Role.MACHINE for grant in grants):
         raise InvalidError("a machine's token cannot have other roles", "create two tokens")
-    kind: Kind = "machine" if True in for_machines else "api"
+    kind: Kind = "machine" if has_machine_role else "api"
     async with access.db.write() as conn:
-        for grant in grants:
+        for grant in grants:  # this raises if the application or the group does not exist
             await access.scoped(conn, schema.groups, grant.app_id, grant.group_id)
         row, secret = await create(
             conn,
@@ -114,8 +114,10 @@ async def delete_user(access: Authenticated, user: str) -> None:
 async def _delete(
     conn: AsyncConnection, which: sa.ColumnElement[bool], name: str
 ) -> Sequence[sa.Row[Any]]:
+    """Delete tokens and return their rows, unless that takes the last lasting admin token."""
     lasting = tokens.select().filter_by(kind="api", expires_at=None).order_by(tokens.c.id)
-    admins = {r.id for r in await conn.execute(lasting.with_for_update()) if Role.ADMIN in r.roles}
+    lasting_rows = await conn.execute(lasting.with_for_update())
+    admins = {row.id for row in lasting_rows if Role.ADMIN in row.roles}
     rows = (await conn.execute(sa.delete(tokens).where(which).returning(tokens))).all()
     if not rows:
         raise NotFoundError(f"there is no {name}")

@@ -124,12 +124,14 @@ async def list_vulnerabilities(
         rows = await _counted(conn, fleet, "state", "reason")
         forgotten = [] if query.machine_id else await _forgotten(access, conn, query)
     builds = _builds(rows)
-    found = await asyncio.to_thread(_listed, advisories, builds)
+    listed = await asyncio.to_thread(_listed, advisories, builds)
     if text := (query.search or "").strip().lower():
-        found = [entry for entry in found if text in " ".join([entry.id, *entry.packages]).lower()]
+        listed = [
+            entry for entry in listed if text in " ".join([entry.id, *entry.packages]).lower()
+        ]
     return Vulnerabilities(
-        items=found[query.offset : query.offset + query.limit],
-        total=len(found),
+        items=listed[query.offset : query.offset + query.limit],
+        total=len(listed),
         as_of=advisories.as_of,
         notes=[
             *_notes(advisories, builds, access.now),
@@ -168,11 +170,7 @@ async def get_exposure(
             )
         forgotten = await _forgotten(access, conn, query, question)
         counts, reasons = await asyncio.to_thread(_tally, question, rows, offers)
-        free = [
-            f"{build.version} {build.flavor}"
-            for build in builds
-            if question.exposure(build)[0] is Exposure.FREE
-        ]
+        free = [f"{build.version} {build.flavor}" for build in builds if _is_free(question, build)]
         # List the machines whose build is not free of the vulnerability. Restored machines are
         # listed in any case, because they may run another version by now.
         exposed = sa.select(fleet).where(
@@ -271,11 +269,16 @@ def _build(row: sa.Row[*tuple[Any, ...]]) -> Build:
     return Build(row.version, row.variant, row.restored)
 
 
+def _is_free(question: Question, build: Build) -> bool:
+    answer, _condition = question.exposure(build)
+    return answer is Exposure.FREE
+
+
 def _builds(rows: Sequence[sa.Row[Any]]) -> Counter[Build]:
-    found: Counter[Build] = Counter()
+    builds: Counter[Build] = Counter()
     for row in rows:
-        found[_build(row)] += row.machines
-    return found
+        builds[_build(row)] += row.machines
+    return builds
 
 
 def _listed(advisories: Advisories, builds: Mapping[Build, int]) -> list[Vulnerability]:
@@ -285,10 +288,12 @@ def _listed(advisories: Advisories, builds: Mapping[Build, int]) -> list[Vulnera
     # A vulnerability has one entry for each package that it affects. The builds are taken from the
     # oldest to the newest, so that the newest release's entries describe it.
     for build in sorted(builds, key=lambda build: model.version_key(build.version)):
-        found = exposure.assessments(advisories, [build])
-        own = {name: listed for assessment in found for name, listed in assessment.by_id.items()}
-        entries |= own
-        for name in own:
+        assessments = exposure.assessments(advisories, [build])
+        of_build = {
+            name: listed for assessment in assessments for name, listed in assessment.by_id.items()
+        }
+        entries |= of_build
+        for name in of_build:
             if answer := exposure.of_listed(advisories, build, name):
                 level, _condition = answer
                 counts.setdefault(name, Counter())[level] += builds[build]
@@ -367,27 +372,28 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
     for build, count in builds.items():
         # One assessment, or None, for each flavor that the build may have. There are several if the
         # machine does not report its flavor, and then each of them must have an assessment.
-        found = advisories.of(build.version, build.flavor).values()
-        dates = [assessment.as_of.timestamp() for assessment in found if assessment]
-        gaps.update({gap: count for assessment in found if assessment for gap in assessment.gaps})
+        assessments = advisories.of(build.version, build.flavor).values()
+        dates = [assessment.as_of.timestamp() for assessment in assessments if assessment]
+        gaps.update(
+            {gap: count for assessment in assessments if assessment for gap in assessment.gaps}
+        )
         if not build.version:
             uncertain += count
-        elif len(dates) < max(len(found), 1):
+        elif not dates or len(dates) < len(assessments):
             missing += count
         elif now - min(dates) > published.STALE_AFTER.total_seconds():
             old += count
     days = published.STALE_AFTER.days
-    notes = (
-        advisories.problem,
-        missing and f"machines whose release has no advisories: {missing}",
-        old and f"machines whose release has only advisories older than {days} days: {old}",
-        uncertain and f"machines that share an ID, or whose version is uncertain: {uncertain}",
-        *(
-            f"machines whose release was not fully audited: {count} ({gap})"
-            for gap, count in gaps.most_common(_MAX_GAPS)
-        ),
-    )
-    return [str(note) for note in notes if note]
+    notes = [advisories.problem] if advisories.problem else []
+    if missing:
+        notes.append(f"machines whose release has no advisories: {missing}")
+    if old:
+        notes.append(f"machines whose release has only advisories older than {days} days: {old}")
+    if uncertain:
+        notes.append(f"machines that share an ID, or whose version is uncertain: {uncertain}")
+    for gap, count in gaps.most_common(_MAX_GAPS):
+        notes.append(f"machines whose release was not fully audited: {count} ({gap})")
+    return notes
 
 
 def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
@@ -397,9 +403,8 @@ def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:
         notes.append(f"machines that are gone, and count with their last version: {gone}")
     if restored := sum(row.machines for row in rows if row.restored):
         notes.append(f"machines whose version is known only from a restored backup: {restored}")
-    if strays_count := sum(
-        row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP
-    ):
+    strays_count = sum(row.machines for row in rows if row.reason == model.Reason.UNKNOWN_GROUP)
+    if strays_count:
         more = ", and perhaps more that are not counted" if strays_count >= strays.MAX_KEPT else ""
         notes.append(
             f"machines that name an unknown group, and get no updates: {strays_count}{more}"
@@ -429,7 +434,7 @@ async def _forgotten(
     count = sum(
         row.machines
         for row in await _counted(conn, visible.subquery())
-        if question is None or question.exposure(_build(row))[0] is not Exposure.FREE
+        if question is None or not _is_free(question, _build(row))
     )
     more = " or more" if total >= strays.MAX_KEPT else ""
     notes = []
@@ -468,16 +473,16 @@ def _relapses(
     question: Question, rows: Sequence[sa.Row[Any]], offers: Mapping[str, _GroupOffer]
 ) -> list[str]:
     """Return notes on the machines that a rollout would expose to the vulnerability again."""
-    found: Counter[str] = Counter()
+    by_version: Counter[str] = Counter()
     for row in rows:
         offer = offers.get(row.group_id, _GroupOffer())
         build = _build(row)
-        if not offer.version or question.exposure(build)[0] is not Exposure.FREE:
+        if not offer.version or not _is_free(question, build):
             continue
         would_move = offer.downgrade or is_newer(offer.version, build.version)
         if would_move and question.is_listed(offer.version, build):
-            found[offer.version] += row.machines
+            by_version[offer.version] += row.machines
     return [
         f"machines that are free of it, and would get it with {version}: {count}"
-        for version, count in found.items()
+        for version, count in by_version.items()
     ]

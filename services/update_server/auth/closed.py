@@ -1,7 +1,7 @@
 """Which of the repository's files, and whether the reboot locks, need a machine credential.
 
 - A group that requires a credential closes the files of its channel, and all reboot locks.
-- What the server fetches with a login, it passes on only with a credential.
+- If the server needs a login to read the repository, all files are closed.
 """
 
 from __future__ import annotations
@@ -16,6 +16,10 @@ from services.update_server.model import OS_APP_ID
 from services.update_server.store.schema import applications, channels, groups
 
 _CHANNEL = re.compile(r"(?:targets/(?!keys/)|metadata/\d+\.(?!(?:root|snapshot|targets)\.))([^/]+)")
+"""Finds `stable` in `targets/stable/...`, and `stable.json` in `metadata/7.stable.json`.
+
+It does not match the keys, nor the metadata of the top-level roles.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,9 +39,9 @@ class Closed:
         """Return whether a path of the repository is closed."""
         if self.everything:
             return True
-        found = _CHANNEL.match(name)
+        match = _CHANNEL.match(name)
         # A channel's roles are named as in stable, stable-archive and stable-401.0.0.
-        role = found[1].removesuffix(".json") if found else ""
+        role = match[1].removesuffix(".json") if match else ""
         return any(role == channel or role.startswith(f"{channel}-") for channel in self.channels)
 
 
@@ -58,7 +62,7 @@ async def end_needless_opening(conn: AsyncConnection, *, has_login: bool) -> Non
 async def _by_rule(conn: AsyncConnection, *, has_login: bool) -> Closed:
     of_group = (channels.c.app_id == groups.c.app_id) & (channels.c.name == groups.c.channel)
     query = sa.select(channels.c.source, groups.c.require_credential).join(groups, of_group)
-    found = (await conn.execute(query.where(groups.c.app_id == OS_APP_ID))).all()
-    closed = frozenset(row.source for row in found if row.require_credential)
-    has_no_open_channel = bool(closed) and all(row.source in closed for row in found)
-    return Closed(bool(closed), closed, everything=has_login or has_no_open_channel)
+    rows = (await conn.execute(query.where(groups.c.app_id == OS_APP_ID))).all()
+    closed = frozenset(row.source for row in rows if row.require_credential)
+    has_no_open_channel = bool(closed) and all(row.source in closed for row in rows)
+    return Closed(locks=bool(closed), channels=closed, everything=has_login or has_no_open_channel)

@@ -48,6 +48,8 @@ class ProviderError(StrakeError):
 
 @dataclass(slots=True)
 class _Discovery:
+    """The last result of reading the metadata, which is reused up to the time `until`."""
+
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     metadata: Claims = field(default_factory=dict)
     error: ProviderError | None = None
@@ -113,26 +115,31 @@ async def redeem(provider: Provider, attempt: Attempt, code: str, redirect_uri: 
             "code_verifier": attempt.verifier,
         }
         methods = metadata.get("token_endpoint_auth_methods_supported") or ["client_secret_basic"]
-        basic = None
+        basic_auth = None
         if provider.client_secret and "client_secret_basic" in methods:
-            basic = (quote(provider.client_id, safe=""), quote(provider.client_secret, safe=""))
+            basic_auth = (
+                quote(provider.client_id, safe=""),
+                quote(provider.client_secret, safe=""),
+            )
         else:
             form["client_id"] = provider.client_id
             if provider.client_secret:
                 form["client_secret"] = provider.client_secret
-        tokens = await _json(client, "POST", metadata["token_endpoint"], data=form, auth=basic)
+        tokens = await _json(client, "POST", metadata["token_endpoint"], data=form, auth=basic_auth)
         keys = await _json(client, "GET", metadata["jwks_uri"])
         claims = verify(str(tokens.get("id_token")), keys, metadata["issuer"], provider, attempt)
         # Some providers put only the subject in the ID token.
         incomplete = "email" not in claims or not _values(claims, provider.roles_claim)
         if incomplete and metadata.get("userinfo_endpoint"):
             bearer = {"Authorization": f"Bearer {tokens.get('access_token')}"}
-            more = await _json(client, "GET", metadata["userinfo_endpoint"], headers=bearer)
-            if more.get("sub") == claims["sub"]:
-                # `email_verified` is about the address beside it.
-                if claims.get("email", more.get("email")) != more.get("email"):
-                    more = {name: value for name, value in more.items() if name != "email_verified"}
-                return {**more, **claims}
+            user_info = await _json(client, "GET", metadata["userinfo_endpoint"], headers=bearer)
+            if user_info.get("sub") == claims["sub"]:
+                # The user info's `email_verified` must not vouch for another address in the token.
+                if "email" in claims and claims["email"] != user_info.get("email"):
+                    user_info = {
+                        name: value for name, value in user_info.items() if name != "email_verified"
+                    }
+                return {**user_info, **claims}
         return claims
 
 
@@ -156,8 +163,8 @@ def verify(token: str, keys: Claims, issuer: str, provider: Provider, attempt: A
                 )
             except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError):
                 continue
-            ours = claims.get("azp", provider.client_id) == provider.client_id
-            if ours and claims.get("nonce") == attempt.nonce:
+            is_for_us = claims.get("azp", provider.client_id) == provider.client_id
+            if is_for_us and claims.get("nonce") == attempt.nonce:
                 return claims
             problem = "it was issued for another login"
     except jwt.PyJWTError as error:
@@ -190,10 +197,11 @@ def identify(provider: Provider, claims: Claims) -> tuple[str, tuple[Grant, ...]
 
 def _values(claims: Claims, path: str) -> list[str]:
     """Return the strings in a claim, given its name or a dotted path into nested claims."""
-    found: Any = claims
-    for name in [path] if path in claims else path.split("."):
-        found = found.get(name) if isinstance(found, Mapping) else None
-    values = found if isinstance(found, list | dict) else [found]
+    claim: Any = claims
+    names = [path] if path in claims else path.split(".")
+    for name in names:
+        claim = claim.get(name) if isinstance(claim, Mapping) else None
+    values = claim if isinstance(claim, list | dict) else [claim]
     return [value for value in values if isinstance(value, str)]
 
 
@@ -207,21 +215,21 @@ async def _client() -> httpx.AsyncClient:
 
 async def _metadata(provider: Provider) -> Claims:
     """Return the provider's metadata. Anyone can start a login, so the result is reused."""
-    known = provider.discovery
-    async with known.lock:
-        if time.monotonic() >= known.until:
+    cache = provider.discovery
+    async with cache.lock:
+        if time.monotonic() >= cache.until:
             try:
                 async with await _client() as client:
-                    known.metadata = await _discover(client, provider)
-                known.error = None
+                    cache.metadata = await _discover(client, provider)
+                cache.error = None
                 seconds = _METADATA_SECONDS
             except ProviderError as error:
-                known.error = error
+                cache.error = error
                 seconds = _FAILURE_SECONDS
-            known.until = time.monotonic() + seconds
-    if known.error:
-        raise ProviderError(known.error.message, known.error.hint)
-    return known.metadata
+            cache.until = time.monotonic() + seconds
+    if cache.error:
+        raise ProviderError(cache.error.message, cache.error.hint)
+    return cache.metadata
 
 
 async def _discover(client: httpx.AsyncClient, provider: Provider) -> Claims:

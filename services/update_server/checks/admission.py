@@ -13,7 +13,10 @@ class Admission:
     """A token bucket for each address. Machines that are known already never use it."""
 
     def __init__(self, per_minute: int | None = None, most: int = 0) -> None:
-        """0 turns the limit off. None is the default limit, from which loopback is exempt.
+        """Set the limits.
+
+        `per_minute` is the limit for each address, and 0 turns it off. None is the default limit,
+        from which loopback is exempt.
 
         `most` limits the machines of all addresses together, unless it is 0.
         """
@@ -23,25 +26,31 @@ class Admission:
         self._exempt_loopback = per_minute is None
         self._size = DEFAULT_PER_MINUTE if per_minute is None else per_minute
         self._buckets: dict[str, tuple[float, float]] = {}
+        """Each network's tokens and the time of their count, the least recently used first."""
 
     def admit(self, address: str, now: float) -> bool:
         """Return whether `address` may register one more machine, and count it if so."""
         if 0 < self._most <= self.machines:
             return False
         admitted = self._take_token(address, now)
-        self.machines += admitted
+        if admitted:
+            self.machines += 1
         return admitted
 
     def _take_token(self, address: str, now: float) -> bool:
         network, loopback = _network(address)
         if not self._size or (loopback and self._exempt_loopback):
             return True
-        tokens, then = self._buckets.pop(network, (self._size, now))
-        tokens = min(tokens + max(now - then, 0) * self._size / 60, self._size)
+        tokens, counted_at = self._buckets.pop(network, (self._size, now))
+        refill = max(now - counted_at, 0) * self._size / 60
+        tokens = min(tokens + refill, self._size)
         if len(self._buckets) >= _MAX_ADDRESSES:
             del self._buckets[next(iter(self._buckets))]
-        self._buckets[network] = tokens - (tokens >= 1), now
-        return tokens >= 1
+        has_token = tokens >= 1
+        if has_token:
+            tokens -= 1
+        self._buckets[network] = tokens, now
+        return has_token
 
 
 def _network(address: str) -> tuple[str, bool]:

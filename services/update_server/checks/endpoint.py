@@ -22,9 +22,12 @@ Credentials = Callable[[str | None], Awaitable[Caller | None]]
 """Returns the owner of the machine credential in an Authorization header, if it is valid."""
 
 _XML = [(b"content-type", omaha.CONTENT_TYPE.encode())]
+_MAX_ADDRESS_LENGTH = 64
 
 
 class _HttpError(Exception):
+    """A refusal. In the names of `headers`, an underscore stands for a hyphen."""
+
     def __init__(self, status: HTTPStatus, text: str, **headers: str) -> None:
         self.status = status
         self.text = text
@@ -59,7 +62,9 @@ class OmahaEndpoint:
                 "x_content_type_options": "nosniff",
                 **error.headers,
             }
-            headers = [(k.replace("_", "-").encode(), v.encode()) for k, v in fields.items()]
+            headers = [
+                (name.replace("_", "-").encode(), value.encode()) for name, value in fields.items()
+            ]
         headers = [*headers, (b"content-length", b"%d" % len(body))]
         await send({"type": "http.response.start", "status": status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
@@ -73,15 +78,18 @@ class OmahaEndpoint:
             request = omaha.parse_request(await _read_body(headers, receive))
         except omaha.ProtocolError as error:
             raise _HttpError(HTTPStatus.BAD_REQUEST, error.message) from error
-        address = scope["client"][0][:64] if scope.get("client") else ""
+        address = scope["client"][0][:_MAX_ADDRESS_LENGTH] if scope.get("client") else ""
         authorization = headers.get(b"authorization", b"").decode("latin-1")
         host = headers.get(b"host", b"").decode("latin-1") or "{}:{}".format(*scope["server"])
-        files = (self._public_url or f"{scope['scheme']}://{host}") + omaha.REPOSITORY_PATH
+        repository_url = (self._public_url or f"{scope['scheme']}://{host}") + omaha.REPOSITORY_PATH
         apps = []
         for app in request.apps:
             report = messages.to_report(app, address, request.arch)
-            apps.append(messages.to_response(app, await self._submit(report, authorization), files))
-        return omaha.render_response(omaha.Response(tuple(apps), int(self._clock()) % 86400))
+            apps.append(
+                messages.to_response(app, await self._submit(report, authorization), repository_url)
+            )
+        seconds_since_midnight = int(self._clock()) % 86400
+        return omaha.render_response(omaha.Response(tuple(apps), seconds_since_midnight))
 
     async def _submit(self, report: Report, authorization: str) -> Answer | Refusal:
         try:
@@ -91,7 +99,7 @@ class OmahaEndpoint:
             raise _HttpError(
                 HTTPStatus.SERVICE_UNAVAILABLE,
                 "the update server cannot store the request now",
-                retry_after=str(random.randint(5, 30)),  # - it spreads the retries
+                retry_after=str(random.randint(5, 30)),  # spreads the retries
             ) from error
         if result is Refusal.NO_CREDENTIAL:
             raise _HttpError(
@@ -122,8 +130,8 @@ class OmahaEndpoint:
 
 async def _read_body(headers: Mapping[bytes, bytes], receive: Receive) -> bytes:
     body = b""
-    size = int(headers.get(b"content-length", 0))
-    while max(size, len(body)) <= omaha.MAX_BODY_BYTES:
+    declared_size = int(headers.get(b"content-length", 0))
+    while max(declared_size, len(body)) <= omaha.MAX_BODY_BYTES:
         message = await receive()
         body += bytes(message.get("body", b""))
         if not message.get("more_body") and len(body) <= omaha.MAX_BODY_BYTES:

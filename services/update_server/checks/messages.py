@@ -75,7 +75,7 @@ def _event(event: omaha.Event) -> Event:
         target=event.next_version,
         event_type=event.type,
         event_result=event.result,
-        error_code=event.error_code if failure else event.error_code or None,
+        error_code=event.error_code if failure else (event.error_code or None),
         detail=event.message,
         event_id=event.id,
     )
@@ -90,16 +90,19 @@ def _update_check(
     package = decision.package
     wait = decision.wait
     reason = omaha.Reason(wait.reason, wait.text) if wait else None
-    # A client that does not name its staged version would take an offer as leave to reboot.
+    # A client that does not name its staged version would take an offer as permission to reboot.
     if package is None or (wait and decision.staged and not app.staged_version):
         return omaha.UpdateCheck(poll_interval_s=answer.interval, reason=reason)
-    size = str(package.metadata_size or "")
+    metadata_size = str(package.metadata_size or "")
     file = omaha.Package(package.name, package.size, package.sha1, _hex_sha256(package))
+    # Only a package from the signed repository has `offers`. Its URL is relative to the repository.
+    is_signed = bool(package.offers)
+    url = f"{repository_url}/{package.url}" if is_signed else package.url
     return omaha.UpdateCheck(
         package.version,
-        (f"{repository_url}/{package.url}" if package.offers else package.url,),
-        () if package.offers and not package.name else (file,),
-        omaha.Action(package.sha256, package.metadata_signature, size),
+        (url,),
+        () if is_signed and not package.name else (file,),
+        omaha.Action(package.sha256, package.metadata_signature, metadata_size),
         poll_interval_s=answer.interval,
         reason=reason,
         hold_reboot=wait is not None,

@@ -86,9 +86,9 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
     Each helper handles one chunk of rows in one transaction, and returns True if there may be more.
     """
     async with db.read() as conn:
-        found = (await conn.execute(sa.select(groups.c.app_id, groups.c.id))).all()
+        group_keys = (await conn.execute(sa.select(groups.c.app_id, groups.c.id))).all()
     forget_before = now - retention.forget_after
-    for row in found:
+    for row in group_keys:
         for mark in (_mark_updating_gone, _mark_gone):
             while await mark(db, (row.app_id, row.id), now, now - retention.gone_after):
                 pass
@@ -138,33 +138,33 @@ async def _mark_updating_gone(
     """
     async with db.write() as conn:
         locked = await lock_group(conn, Catalogs(), group, lambda: now)
-        found = await machines.lock_unseen(conn, group, BUSY, since, _CHUNK)
-        if locked and found:
+        unseen = await machines.lock_unseen(conn, group, BUSY, since, _CHUNK)
+        if locked and unseen:
             # `granted_for` is the version of the rollout that the machine's update belongs to.
-            goals = {machine.granted_for for machine in found}
-            await load_participants(conn, [locked], [machine.id for machine in found], goals)
+            goals = {machine.granted_for for machine in unseen}
+            await load_participants(conn, [locked], [machine.id for machine in unseen], goals)
             changes = [
                 lifecycle.fall_silent(locked.state, machine, now, silence=now - machine.last_seen)
-                for machine in found
+                for machine in unseen
             ]
             await machines.save(
-                conn, zip(found, (change.machine for change in changes), strict=True)
+                conn, zip(unseen, (change.machine for change in changes), strict=True)
             )
             await save_timelines(conn, changes)
             await save_group(conn, locked, now)
-    return len(found) == _CHUNK
+    return len(unseen) == _CHUNK
 
 
 async def _mark_gone(db: Database, group: tuple[str, str], now: float, since: float) -> bool:
     """Mark the machines that are not updating, and were last seen before `since`, as gone."""
     async with db.write() as conn:
-        found = await machines.lock_unseen(conn, group, _AT_REST, since, _CHUNK)
+        unseen = await machines.lock_unseen(conn, group, _AT_REST, since, _CHUNK)
         gone = (
             replace(machine, state=State.GONE, changed_at=now, reason="", reason_text="")
-            for machine in found
+            for machine in unseen
         )
-        await machines.save(conn, zip(found, gone, strict=True))
-    return len(found) == _CHUNK
+        await machines.save(conn, zip(unseen, gone, strict=True))
+    return len(unseen) == _CHUNK
 
 
 async def _delete_participants(db: Database, before: float) -> bool:
@@ -198,13 +198,13 @@ async def _forget(db: Database, group: tuple[str, str], now: float, since: float
             kept |= canaries.is_canary(rollout)
             if rollout.percent < 100:
                 kept |= (machine.version == rollout.version) & machine.updated_at.is_not(None)
-        found = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)
-        if found:
+        unseen = await machines.lock_unseen(conn, group, [State.GONE], since, _CHUNK, ~kept)
+        if unseen:
             app_id, _group_id = group
             # Reports on vulnerabilities still need the last versions of deleted machines.
-            await strays.note_forgotten(conn, app_id, found)
-            await machines.delete(conn, app_id, found)
-    return len(found) == _CHUNK
+            await strays.note_forgotten(conn, app_id, unseen)
+            await machines.delete(conn, app_id, unseen)
+    return len(unseen) == _CHUNK
 
 
 async def _delete_events(db: Database, before: float) -> bool:

@@ -28,8 +28,8 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
         keys = (await conn.execute(sa.select(schema.groups.c.app_id, schema.groups.c.id))).all()
     for row in keys:
         async with db.write() as conn:
-            if found := await groups.try_lock(conn, row.app_id, row.id):
-                group = found[0]
+            if locked := await groups.try_lock(conn, row.app_id, row.id):
+                group = locked[0]
                 now = clock()
                 await groups.save(conn, group, rules.rewind_group(group, now))
                 await groups.rewind_grants(conn, group, now)
