@@ -136,7 +136,7 @@ def explain(denial: Denial, data_path: str = "") -> Advice:
 
 
 def _quoted(path: str) -> str:
-    """A container chooses the names of its files."""
+    """Quote a path for a shell. A container chooses it, so an unprintable one is left out."""
     return shlex.quote(path) if path.isprintable() else "PATH"
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 _DENIED = re.compile(r"\bavc: +denied +\{ ([^}]*) \} for +(.*)")
+"""Such as `avc: denied { read } for comm="cat" name="x" scontext=… tcontext=… tclass=file`."""
 _FIELD = re.compile(r'(\w+)=("[^"]*"|\S*)')
 _HEX = re.compile(r"(?:[0-9A-F]{2})+")
 _SUPPRESSED = re.compile(r"kauditd_printk_skb: (\d+) callbacks suppressed")
@@ -81,16 +82,18 @@ def suppressed(messages: Iterable[tuple[float, str]]) -> int:
 
 def type_of(label: str) -> str:
     """Return the type in a label of the form user:role:type:level."""
-    return "".join(label.split(":")[2:3])
+    fields = label.split(":")
+    return fields[2] if len(fields) > 2 else ""
 
 
 def level_of(label: str) -> str:
     """Return the level in a label, such as `s0:c1,c2`."""
-    return "".join(label.split(":", 3)[3:])
+    fields = label.split(":", 3)
+    return fields[3] if len(fields) > 3 else ""
 
 
 def _text(value: str) -> str:
-    """The kernel quotes a string, or writes it in hex if it has spaces or unusual characters."""
+    """Decode a string. The kernel quotes it, or uses hex if it has spaces or odd characters."""
     if _HEX.fullmatch(value):
         return bytes.fromhex(value).decode(errors="replace")
     return value.strip('"')

@@ -21,12 +21,13 @@ def find(denials: Iterable[Denial], root: Path = Path("/")) -> dict[Denial, str]
     denials = [denial for denial in denials if denial.inode]
     for device, top in _disks(root).items():
         wanted = [denial for denial in denials if denial.device == device][-_MAX_INODES:]
-        for inode, path in _search(f"{root}{top}", {each.inode for each in wanted}):
+        for inode, path in _search(f"{root}{top}", {denial.inode for denial in wanted}):
             name = "/" + os.path.relpath(path, root)
-            for each in wanted:
+            for denial in wanted:
                 # Another file may have got the inode since.
-                if each.inode == inode and os.path.basename(each.name) == os.path.basename(name):
-                    found[each] = name.removeprefix("/state") if "/state/var/" in name else name
+                has_same_name = os.path.basename(denial.name) == os.path.basename(name)
+                if denial.inode == inode and has_same_name:
+                    found[denial] = name.removeprefix("/state") if "/state/var/" in name else name
     return found
 
 
@@ -43,6 +44,7 @@ def _search(top: str, inodes: set[int]) -> list[tuple[int, str]]:
     if not inodes:
         return []
     skipped = [word for pattern in _SKIPPED for word in ("-path", pattern, "-prune", "-o")]
+    # This gives `-inum 1 -o -inum 2`, without the first `-o`.
     tests = [word for inode in inodes for word in ("-o", "-inum", str(inode))][1:]
     # find's own output would still be in its buffer when the time is up.
     show = ["-exec", "stat", r"--printf=%i %n\0", "{}", ";"]

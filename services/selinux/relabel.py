@@ -68,8 +68,10 @@ class Relabeller:
         os.setxattr(file, _ATTRIBUTE, label_table.context(new).encode(), follow_symlinks=False)
 
     def _visit(self, file: str, path: str, tops: Sequence[str]) -> Iterator[Change]:
+        """Visit a file and what is below it. `file` opens it, and `path` is what the rules know."""
         is_inside = any(f"{path}/".startswith(f"{top.rstrip('/')}/") for top in tops)
-        if not is_inside and not any(top.startswith(f"{path}/") for top in tops):
+        leads_to_top = any(top.startswith(f"{path}/") for top in tops)
+        if not is_inside and not leads_to_top:
             return
         rule = rules.rule_for(self._table, path)
         if rule and path.count("/") > rule.path.count("/") and _is_other_disk(file):
@@ -105,7 +107,7 @@ class Relabeller:
             yield Change(path, old, new)
 
     def _write_through(self, file: str, path: str, new: str) -> None:
-        """The overlay of /etc caches labels, so it has to see the change."""
+        """Set a label, in /etc also through the overlay, which caches labels."""
         if f"{path}/".startswith("/etc/"):
             with suppress(OSError):  # It is deleted there, or a confext has made /etc read-only.
                 self.write(f"{self._root}{path}", new)
@@ -125,7 +127,7 @@ def as_problems(changes: Iterable[Change]) -> list[Problem]:
     if not failed:
         return []
     first = failed[0]
-    more = f", and so have {len(failed) - 1} more" if failed[1:] else ""
+    more = f", and so have {len(failed) - 1} more" if len(failed) > 1 else ""
     message = f"{first.path} has the label {first.old} instead of {first.new} ({first.error}){more}"
     hint = "free some space or undo `chattr +i`, and then run: sudo strakectl relabel"
     return [Problem("wrong-labels", message, hint, subject=first.path)]
@@ -150,7 +152,7 @@ def _parser() -> argparse.ArgumentParser:
 def main(arguments: Sequence[str]) -> int:
     """Run the command and return its exit status."""
     options = _parser().parse_args(arguments)
-    if os.geteuid():
+    if os.geteuid() != 0:
         raise StrakeError("this command requires root", "run it with sudo")
     if not Path("/sys/fs/selinux/enforce").exists():
         raise StrakeError("SELinux is not enabled in this kernel")
@@ -172,7 +174,8 @@ def main(arguments: Sequence[str]) -> int:
             for path, old, new, error in changes
         )
         print("\n".join(lines) or "No file in a protected path has a wrong label.")
-    return int(any(change.error for change in changes) and not options.unattended)
+    has_failed = any(change.error for change in changes)
+    return 1 if has_failed and not options.unattended else 0
 
 
 if __name__ == "__main__":

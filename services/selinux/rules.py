@@ -23,8 +23,8 @@ def rule_for(rules: Sequence[Rule], path: str) -> Rule | None:
     names = parts(path)
     for rule in reversed(rules):
         wanted = parts(rule.path)
-        fits = len(names) == len(wanted) or (len(names) > len(wanted) and rule.scope != "dir")
-        if wanted and fits and all(map(fnmatchcase, names, wanted)):
+        depth_fits = len(names) == len(wanted) or (len(names) > len(wanted) and rule.scope != "dir")
+        if wanted and depth_fits and all(map(fnmatchcase, names, wanted)):
             return rule
     return None
 
@@ -37,8 +37,8 @@ def leads_to_rule(rules: Sequence[Rule], directory: str) -> bool:
     names = parts(directory)
     for rule in rules:
         wanted = parts(rule.path)
-        is_open = len(names) < len(wanted) or rule.scope == "tree"
-        if wanted and is_open and all(map(fnmatchcase, names, wanted)):
+        reaches_below = len(names) < len(wanted) or rule.scope == "tree"
+        if wanted and reaches_below and all(map(fnmatchcase, names, wanted)):
             return True
     return False
 
@@ -59,5 +59,11 @@ def correction(rules: Sequence[Rule], path: str, current: str) -> str:
 
 
 def _strength(name: str) -> int:
-    """Containers can write data, add to its parents, read the system, and not open the rest."""
-    return 0 if name == DATA else 1 if name in _DATA_PARENTS else 2 if name in _READABLE else 3
+    """Return how well a type protects a file from containers, from 0 to 3."""
+    if name == DATA:
+        return 0  # They can write it.
+    if name in _DATA_PARENTS:
+        return 1  # They can add to it.
+    if name in _READABLE:
+        return 2  # They can read it.
+    return 3  # They cannot open it.

@@ -34,6 +34,7 @@ _ERROR = "org.freedesktop.DBus.Error"
 SHUTTING_DOWN = f"{_ERROR}.NoReply"
 _INTROSPECTABLE = "org.freedesktop.DBus.Introspectable"
 _PEER = "org.freedesktop.DBus.Peer"
+_DO_NOT_QUEUE = 4
 
 Values = tuple[object, ...]
 
@@ -92,7 +93,7 @@ class Service:
             thread.join()
 
     def _serve(self) -> None:
-        self._send(message_bus.RequestName(self._object.name, flags=4))
+        self._send(message_bus.RequestName(self._object.name, flags=_DO_NOT_QUEUE))
         sd_notify("READY=1")
         while True:
             try:
@@ -164,10 +165,10 @@ class Service:
 
     def _method(self, interface: str, member: str) -> Method | None:
         """Look up a method. D-Bus allows callers to omit the interface."""
-        found = self._object.methods
+        methods = self._object.methods
         if interface:
-            return found.get((interface, member))
-        return next((method for (_, name), method in found.items() if name == member), None)
+            return methods.get((interface, member))
+        return next((method for (_, name), method in methods.items() if name == member), None)
 
     def _start(self, message: Message, method: Method) -> None:
         """Start a thread that runs a long method once no other is running."""
@@ -207,7 +208,7 @@ class Service:
         path = message.header.fields[HeaderFields.path]
         if path == self._object.path:
             return self._object.introspection_xml
-        below = self._object.path.removeprefix(path.rstrip("/") + "/")
-        if below == self._object.path:
+        relative = self._object.path.removeprefix(path.rstrip("/") + "/")
+        if relative == self._object.path:
             return "<node/>"
-        return f'<node><node name="{below.partition("/")[0]}"/></node>'
+        return f'<node><node name="{relative.partition("/")[0]}"/></node>'

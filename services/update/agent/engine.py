@@ -439,9 +439,8 @@ class Engine:
             return self._env.installer()
         except UnsupportedError as error:
             with suppress(StrakeError):
-                if link := self._open_link(
-                    parse_version(boot.running()), self.recorder.state, channel
-                ):
+                running = parse_version(boot.running())
+                if link := self._open_link(running, self.recorder.state, channel):
                     link.flush(self.recorder.state, own_wait=error.message)
             raise
 
@@ -474,12 +473,12 @@ class Engine:
     def _reconcile_after_boot(self, installer: Installer) -> None:
         """Record what became of a version that was staged in an earlier boot."""
         before = self.recorder.state
-        # The order matters: a check that has ended has written its findings.
-        is_back = before.staged not in (None, installer.running)
-        is_back = is_back and before.staged_during != self._env.boot_id
-        is_checking = is_back and self._env.is_checking_workloads()
+        runs_other_version = before.staged not in (None, installer.running)
+        has_fallen_back = runs_other_version and before.staged_during != self._env.boot_id
+        # Ask before reading the findings: a check that has ended by then has written them.
+        is_checking = has_fallen_back and self._env.is_checking_workloads()
         files = WorkloadFiles(self._env.state_path.with_name("workloads"))
-        failure = files.failure_of(before.staged) if is_back else None
+        failure = files.failure_of(before.staged) if has_fallen_back else None
         self._is_blame_undecided = bool(
             is_checking and failure and failure.blame is Blame.UNDECIDED
         )

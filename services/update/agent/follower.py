@@ -81,8 +81,8 @@ def for_preview(link: ServerLink, request: UpdateRequest) -> UpdateRequest:
 def _is_owners_choice(request: UpdateRequest, link: ServerLink) -> bool:
     """Return whether the owner has asked for, pinned or staged a version."""
     state = request.state
-    staged = state.staged is not None and not link.server_state.has_granted(state)
-    return bool(request.version or request.origin.location or state.pin or staged)
+    has_staged_own = state.staged is not None and not link.server_state.has_granted(state)
+    return bool(request.version or request.origin.location or state.pin or has_staged_own)
 
 
 def _moves_to_pin(request: UpdateRequest, link: ServerLink) -> bool:
@@ -113,7 +113,8 @@ def grant(answer: UpdateCheck, running: Version, spent_order: str) -> Grant:
     if version < running and not answer.downgrade:
         return Grant(None, f"the update server offers the older {version} without a downgrade")
     why = f"the update server {'ordered' if answer.order else 'offers'} {version}"
-    return Grant(version, why, bool(answer.order), answer.order not in ("", spent_order))
+    is_new_order = answer.order not in ("", spent_order)
+    return Grant(version, why, ordered=bool(answer.order), retry=is_new_order)
 
 
 def _follow(
@@ -133,7 +134,7 @@ def _follow(
         return Outcome(None, _refusal(answer).text)
     backoff = link.server_state.backoff
     if backoff and (backoff.version, backoff.order) != (answer.version, answer.order):
-        backoff = None
+        backoff = None  # It was for another offer.
     if periodic and backoff and 0 < backoff.until - now.timestamp() <= _BACKOFF.longest:
         return _decline(link, installer, answer, _postponed(backoff))
     try:
@@ -143,7 +144,8 @@ def _follow(
         report = _progress(link, state, request.report, answer.version)
         outcome = installer.attempt(replace(request, grant=granted, report=report))
     except (StrakeError, OSError) as error:
-        _record_failure(link, answer, error, now, backoff.attempts + 1 if backoff else 1)
+        attempts = backoff.attempts + 1 if backoff else 1
+        _record_failure(link, answer, error, now, attempts)
         raise
     link.remember(backoff=None)
     if outcome.staged is None or str(outcome.staged) != link.server_state.granted:
@@ -159,11 +161,9 @@ def confirm(link: ServerLink, installer: Installer, state: State) -> str:
     _apply_to_staged(link, installer, state, link.ask(state))
     if link.server_state.waiting is not None:
         return link.server_state.waiting.text
-    return (
-        ""
-        if link.server_state.has_granted(state)
-        else "the update server no longer offers the update"
-    )
+    if not link.server_state.has_granted(state):
+        return "the update server no longer offers the update"
+    return ""
 
 
 def _apply_to_staged(
@@ -176,7 +176,9 @@ def _apply_to_staged(
     waiting = None if answer.version else _refusal(answer)
     if answer.version and answer.hold_reboot:
         waiting = answer.reason or Reason("held", "the update server holds the reboot")
-    link.remember(waiting=None if waiting and waiting.code == UP_TO_DATE else waiting)
+    if waiting and waiting.code == UP_TO_DATE:
+        waiting = None
+    link.remember(waiting=waiting)
     if link.server_state.has_granted(state) and answer.version != link.server_state.offered:
         installer.cancel_staged()
         link.queue(
@@ -197,8 +199,9 @@ def _progress(link: ServerLink, state: State, inner: Report, offered: str) -> Re
         operation: Operation, progress: float = 0.0, version: str = "", size: int = 0
     ) -> None:
         inner(operation, progress, version, size)
-        done = operation in (Operation.FINALIZING, Operation.UPDATED_NEED_REBOOT)
-        kind = EventKind.DOWNLOADED if done and sent else EventKind.DOWNLOADING
+        is_downloaded = operation in (Operation.FINALIZING, Operation.UPDATED_NEED_REBOOT)
+        # The first event is always DOWNLOADING.
+        kind = EventKind.DOWNLOADED if is_downloaded and sent else EventKind.DOWNLOADING
         if version and kind not in sent:
             sent.add(kind)
             link.queue(Event.of(kind, version), granted=version, offered=offered)
@@ -209,6 +212,7 @@ def _progress(link: ServerLink, state: State, inner: Report, offered: str) -> Re
 
 
 def _decline(link: ServerLink, installer: Installer, answer: UpdateCheck, why: str) -> Outcome:
+    """Tell the server why its offer is not installed, unless a granted version boots next."""
     if str(installer.next_boot_version) != link.server_state.granted:
         event = Event.of(EventKind.DEFERRED, answer.version, message=why)
         link.queue(event, waiting=Reason("declined", why))

@@ -107,9 +107,8 @@ class ThisMachine:
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it, or return to a release that is on the machine."""
         keeper = self._keeper(request)
-        if keeper and (
-            local := restore.plan(keeper, request, partial(self._peek_at_channel, request))
-        ):
+        peek = partial(self._peek_at_channel, request)
+        if keeper and (local := restore.plan(keeper, request, peek)):
             return local.install()
         repository = self._repository(request)
         return attempt.attempt(self.machine, request, repository, self.extensions, keeper)
@@ -117,9 +116,8 @@ class ThisMachine:
     def preview(self, request: UpdateRequest) -> Preview:
         """Describe what `attempt` would do."""
         keeper = self._keeper(request)
-        if keeper and (
-            local := restore.plan(keeper, request, partial(self._peek_at_channel, request))
-        ):
+        peek = partial(self._peek_at_channel, request)
+        if keeper and (local := restore.plan(keeper, request, peek)):
             return local.preview()
         repository = self._repository(request)
         return attempt.preview(self.machine, request, repository, self.extensions, keeper)

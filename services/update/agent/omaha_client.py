@@ -48,7 +48,8 @@ def exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.AppR
     if answer is None:
         raise UpdateServerError(f"{server} said nothing about the OS", _WAITS)
     check = answer.update_check or omaha.UpdateCheck()
-    if problem := (check.error if answer.status == omaha.AppStatus.OK else answer.status):
+    problem = check.error if answer.status == omaha.AppStatus.OK else answer.status
+    if problem:
         detail = f": {check.reason.text}" if check.reason else ""
         raise UpdateServerError(f"{server} answered {problem}{detail}", _WAITS)
     if request.apps[0].update_check and answer.update_check is None:
@@ -78,7 +79,12 @@ def _repository_login(settings: Settings, url: str) -> tuple[str, str] | None:
     """Return the repository's login, unless the update server is on another host."""
     repository = settings.server if urls.is_http_url(settings.server) else url
     login = settings.user, settings.password
-    return login if any(login) and urlsplit(repository)[:2] == urlsplit(url)[:2] else None
+    return login if any(login) and _origin(repository) == _origin(url) else None
+
+
+def _origin(url: str) -> tuple[str, str]:
+    parts = urlsplit(url)
+    return parts.scheme, parts.netloc
 
 
 def _hint(error: StatusError) -> str:

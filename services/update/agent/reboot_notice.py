@@ -19,6 +19,7 @@ NOTICE = datetime.timedelta(minutes=5)
 """Time that logged-in users get to finish their work."""
 
 _PTS_MAJOR = 136
+_TTY_FIELD = 4
 _SSHD = ("system.slice/ssh.service", "system.slice/system-sshd.slice/*")
 """The cgroups in which logins stay if sshd does not use PAM."""
 
@@ -46,15 +47,18 @@ def terminals(sessions: str, root: Path = Path("/")) -> list[str]:
     leader has ended, and which only a detached program keeps open.
     """
     cgroups = root / "sys/fs/cgroup"
-    found = set()
-    pids = [pid for pattern in _SSHD for each in cgroups.glob(pattern) for pid in _members(each)]
-    for entry in json.loads(sessions):
-        if entry.get("tty"):
-            found.add(entry["tty"])
-        scope = f"user.slice/user-{entry['uid']}.slice/session-{entry['session']}.scope"
-        if entry.get("leader") in (members := _members(cgroups / scope)):
+    names = set()
+    pids = [
+        pid for pattern in _SSHD for cgroup in cgroups.glob(pattern) for pid in _members(cgroup)
+    ]
+    for session in json.loads(sessions):
+        if session.get("tty"):
+            names.add(session["tty"])
+        scope = f"user.slice/user-{session['uid']}.slice/session-{session['session']}.scope"
+        members = _members(cgroups / scope)
+        if session.get("leader") in members:
             pids += members
-    return sorted(found.union(_pseudo_terminals(pids, root / "proc")))
+    return sorted(names.union(_pseudo_terminals(pids, root / "proc")))
 
 
 def _members(cgroup: Path) -> list[int]:
@@ -67,7 +71,9 @@ def _pseudo_terminals(pids: Iterable[int], proc: Path) -> Iterator[str]:
     """Yield the controlling terminals of processes; see `tty_nr` in proc_pid_stat(5)."""
     for pid in pids:
         with suppress(OSError, IndexError):  # The process has ended.
-            device = int((proc / f"{pid}/stat").read_bytes().rpartition(b")")[2].split()[4])
+            # The line is `PID (NAME) STATE PPID PGRP SESSION TTY_NR ...`. NAME may have spaces.
+            after_name = (proc / f"{pid}/stat").read_bytes().rpartition(b")")[2]
+            device = int(after_name.split()[_TTY_FIELD])
             if device > 0 and os.major(device) == _PTS_MAJOR:
                 yield f"pts/{os.minor(device)}"
 

@@ -104,14 +104,14 @@ def own_wait() -> str:
     """
     try:
         config = settings.load()
-        found = report(config, status.load(), utc_now())
+        reboot = report(config, status.load(), utc_now())
     except StrakeError as error:
         return error.message
-    if found.postponed is not None:  # The last attempt has failed, as when the lock was taken.
-        return found.postponed.message
-    if found.at is not None and found.window:
-        return f"the machine reboots at {found.at:%Y-%m-%d %H:%M} UTC, {found.window}"
-    if found.at is not None or found.held or not found.pending:
+    if reboot.postponed is not None:  # The last attempt has failed, as when the lock was taken.
+        return reboot.postponed.message
+    if reboot.at is not None and reboot.window:
+        return f"the machine reboots at {reboot.at:%Y-%m-%d %H:%M} UTC, {reboot.window}"
+    if reboot.at is not None or reboot.held or not reboot.pending:
         return ""
     if config.strategy is Strategy.OFF:
         return off_reason(config)

@@ -17,7 +17,8 @@ _MAX_SECONDS = 1 << 31
 def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
     """Return whether a periodic check should run now. Failures cause exponential backoff.
 
-    `interval_s` is the least time between two checks that the owner allows.
+    `interval_s` is the least time between two checks that the owner allows. A last check that lies
+    in the future, as after a change of the clock, delays nothing.
     """
     if state.last_error is None:
         last = state.last_check
@@ -25,11 +26,14 @@ def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
         return last is None or not last <= now < last + pause
     backoff = datetime.timedelta(seconds=_BACKOFF.delay(state.errors))
     last = state.last_error.time
-    return not last <= now < max(last + backoff - _FUZZ, state.retry_after or last)
+    pause_end = max(last + backoff - _FUZZ, state.retry_after or last)
+    return not last <= now < pause_end
 
 
 def may_ask(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
     """Return whether a periodic check may ask the update server. Its link paces the retries."""
     if state.last_error is None:
         return is_due(state, now, interval_s)
-    return not state.last_error.time <= now < (state.retry_after or now)
+    if state.retry_after is None:
+        return True
+    return not state.last_error.time <= now < state.retry_after

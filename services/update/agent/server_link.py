@@ -81,7 +81,8 @@ class ServerLink:
         path: Path,
     ) -> None:
         self.running = running
-        self.server_state = self._saved = server_state.load(path)
+        self.server_state = server_state.load(path)
+        self._saved = self.server_state
         self._access = access
         self._settings = settings
         self._channel = channel
@@ -115,16 +116,16 @@ class ServerLink:
 
     def observe(self, state: State) -> None:
         """Queue the events for what was staged, booted or cancelled since the last call."""
-        before = self.server_state.staged
+        last_seen = self.server_state.staged
         staged = str(state.staged or "")
-        if before and before != staged:
-            granted = before == self.server_state.granted
-            event = reporting.result_event(state, before, granted=granted)
-            still_granted = "" if granted else self.server_state.granted
+        if last_seen and last_seen != staged:
+            was_granted = last_seen == self.server_state.granted
+            event = reporting.result_event(state, last_seen, granted=was_granted)
+            still_granted = "" if was_granted else self.server_state.granted
             self.queue(event, staged="", granted=still_granted, held=False)
-        if staged and before != staged:
-            governed = self.server_state.has_granted(state)
-            self.queue(Event.of(EventKind.INSTALLED, staged) if governed else None, staged=staged)
+        if staged and last_seen != staged:
+            is_granted = self.server_state.has_granted(state)
+            self.queue(Event.of(EventKind.INSTALLED, staged) if is_granted else None, staged=staged)
 
     def ask(
         self, state: State, *, on_demand: bool = False, dry_run: bool = False, own_wait: str = ""
@@ -160,32 +161,32 @@ class ServerLink:
     def finish(self, state: State, *, rebooting: bool = False) -> None:
         """Report the result of the operation, and arrange the next check."""
         self.observe(state)
-        own = "" if rebooting or not self.server_state.has_granted(state) else self.own_wait(state)
-        if bool(own) != self.server_state.held:
-            held = Event.of(EventKind.HELD, self.server_state.granted, message=own)
-            self.queue(held if own else None, held=bool(own))
+        awaits_granted_reboot = not rebooting and self.server_state.has_granted(state)
+        own_wait = self.own_wait(state) if awaits_granted_reboot else ""
+        is_held = bool(own_wait)
+        if is_held != self.server_state.held:
+            event = Event.of(EventKind.HELD, self.server_state.granted, message=own_wait)
+            self.queue(event if is_held else None, held=is_held)
         if self.server_state.outbox:
-            self.flush(state, own)
+            self.flush(state, own_wait)
         self._access.schedule_check(self._next_check_s(state))
 
     def prepare_for(self, older: Version) -> str:
         """Keep the settings usable by an older release. Return a sentence for the owner, or ""."""
-        is_client = older >= (self._oldest_client() or self.running)
-        return "" if is_client else self._access.make_portable(self._settings, self._channel)
+        can_use_server = older >= (self._oldest_client() or self.running)
+        return "" if can_use_server else self._access.make_portable(self._settings, self._channel)
 
     def _oldest_client(self) -> Version | None:
-        return (
-            parse_version(self.server_state.oldest_client)
-            if self.server_state.oldest_client
-            else None
-        )
+        stored = self.server_state.oldest_client
+        return parse_version(stored) if stored else None
 
     def _next_check_s(self, state: State) -> float:
         """Return the time until the next check, or 0 if the regular timer is soon enough."""
         asked = self.server_state.poll_interval_s
         seconds: float = max(asked, MIN_INTERVAL_S) if asked else TIMER_INTERVAL_S
         if self._unreachable:
-            seconds = Backoff(*sorted((seconds, _RETRY_S))).delay(state.errors)
+            backoff = Backoff(first=min(seconds, _RETRY_S), longest=max(seconds, _RETRY_S))
+            seconds = backoff.delay(state.errors)
         if state.retry_after and state.last_error:
             seconds = max(seconds, (state.retry_after - state.last_error.time).total_seconds())
         if state.staged is not None and self.server_state.reason_not_to_reboot(state) is None:
@@ -198,12 +199,12 @@ class ServerLink:
         staged = self.server_state.staged
         owners_choice = state.pin or ("" if staged == self.server_state.granted else staged)
         return omaha.AppRequest(
-            f"{{{omaha.OS_APP_ID}}}",
-            str(self.running),
-            self._settings.group or self._channel,
-            self._access.machine_id(),
-            self._boot_id,
-            values.get("MACHINE_ALIAS") or os.uname().nodename,
+            app_id=f"{{{omaha.OS_APP_ID}}}",
+            version=str(self.running),
+            track=self._settings.group or self._channel,
+            machine_id=self._access.machine_id(),
+            boot_id=self._boot_id,
+            alias=values.get("MACHINE_ALIAS") or os.uname().nodename,
             oem=_oem(),
             board=f"{os.uname().machine}-{flavors.running()}",
             ping=True,

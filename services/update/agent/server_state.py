@@ -69,13 +69,13 @@ class ServerState:
 def load(path: Path = PATH) -> ServerState:
     """Load the server state. It is empty if the file is missing or corrupt."""
     try:
-        found = known_fields(ServerState, json.loads(path.read_bytes()))
-        found["outbox"] = tuple(
-            omaha.Event(**known_fields(omaha.Event, each)) for each in found.get("outbox", ())
+        fields = known_fields(ServerState, json.loads(path.read_bytes()))
+        fields["outbox"] = tuple(
+            omaha.Event(**known_fields(omaha.Event, event)) for event in fields.get("outbox", ())
         )
         for key, kind in (("waiting", omaha.Reason), ("backoff", FailedInstall)):
-            found[key] = kind(**known_fields(kind, found[key])) if found.get(key) else None
-        return ServerState(**found)
+            fields[key] = kind(**known_fields(kind, fields[key])) if fields.get(key) else None
+        return ServerState(**fields)
     except (OSError, ValueError, TypeError):
         return ServerState()
 
