@@ -59,7 +59,7 @@ def retire(
 def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
     """Return the versions of the replaced rollouts that go on. Both lists have the oldest first."""
     complete = [rollout for rollout in earlier if rollout.percent >= 100]
-    staged = []
+    partial = []
     for rollout in earlier:
         # A complete rollout counts as overtaken too, so that it is not listed twice.
         is_overtaken = bool(complete) and not is_newer(rollout.version, complete[-1].version)
@@ -67,8 +67,8 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
         is_tried = rollout.succeeded > 0
         is_recent = rollout in earlier[-_MAX_UNTRIED:]
         if (is_tried or is_recent) and not is_overtaken and not has_hotfix:
-            staged.append(rollout)
-    return tuple(rollout.version for rollout in complete[-_MAX_COMPLETE:] + staged[-_MAX_STAGED:])
+            partial.append(rollout)
+    return tuple(rollout.version for rollout in complete[-_MAX_COMPLETE:] + partial[-_MAX_STAGED:])
 
 
 def adopt(catalog: Catalog, group: Group, rollout: Rollout) -> Group:
@@ -105,7 +105,8 @@ def default_version(catalog: Catalog, group: Group, current: Rollout | None) -> 
             f"channel {group.channel} has no version", "name a version, or set the channel's"
         )
     halt = group.halts.get(head)
-    if halt and (halt.back_to or (current and current.version != head)):
+    rolls_out_another = current is not None and current.version != head
+    if halt and (halt.back_to or rolls_out_another):
         raise ConflictError(
             f"the channel's version {head} is halted in group {group.id}, which has left it",
             "name the version with --version",
@@ -122,7 +123,8 @@ def choose(
     the same version ends, so that only the new plan decides which machines get the version.
 
     A downgrade halts the versions that the group leaves, but none that appears later. The channel
-    may already be back from them. `had` are the versions that the group rolled out or still runs.
+    may already have been set back to an older version, so `had` names the versions that the group
+    rolled out or still runs.
     """
     group = replace(group, earlier=tuple(v for v in group.earlier if v != rollout.version))
     if rollout.state is not RolloutState.PENDING:
@@ -137,11 +139,12 @@ def choose(
         # In an application without signed metadata, every version counts as part of the channel.
         in_channel = source in package.offers or not catalog.application.signed
         halt = group.halts.get(version)
-        withdrawn = catalog.offer(source, version).withdrawn
-        is_left = halt or withdrawn is not None or version in had or not is_newer(version, newest)
+        is_withdrawn = catalog.offer(source, version).withdrawn is not None
+        was_reached = version in had or not is_newer(version, newest)
+        is_left = halt is not None or is_withdrawn or was_reached
         if in_channel and is_left and is_newer(version, rollout.version):
             if halt is None or halt.paused:
-                halt = Halt(version, 0, cancelled=True)
+                halt = Halt(version, time=0, cancelled=True)
             left_behind[version] = replace(
                 halt, time=rollout.created_at, back_to=rollout.version, recalled=False
             )

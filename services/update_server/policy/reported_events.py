@@ -45,7 +45,8 @@ def apply(state: GroupState, change: Change, event: Event) -> None:
         machine.installed_in = None
     # An update can lack an outcome although it is no longer under way, because the machine fell
     # silent or changed its group after the grant. Its error or its installation still counts.
-    if not under_way and not (is_about_target and _awaits_outcome(change)):
+    is_open = under_way or (is_about_target and _awaits_outcome(change))
+    if not is_open:
         return
     if kind is EventKind.FAILED:
         outcomes.fail(state, change, event, State.FAILED)
@@ -82,8 +83,10 @@ def _awaits_outcome(change: Change) -> bool:
     """Return whether the machine's last grant has neither succeeded nor failed."""
     machine = change.machine
     origin = change.origin
-    record = origin.participants.get((machine.granted_for, machine.id)) if origin else None
-    if origin is None or record is None or origin.catalog.runs(machine.version, machine.target):
+    if origin is None:
+        return False
+    record = origin.participants.get((machine.granted_for, machine.id))
+    if record is None or origin.catalog.runs(machine.version, machine.target):
         return False
     # Only a change of group or a silence leaves a grant open. In any other case, such as a refusal
     # by its own group, the machine has given up the update.

@@ -38,12 +38,12 @@ def new(
     """Return a rollout at its start. The store assigns its ID."""
     state = RolloutState.PAUSED if paused else RolloutState.RUNNING
     return Rollout(
-        0,
-        group.app_id,
-        group.id,
-        version,
-        plan,
-        RolloutState.PENDING if group.policy.require_approval else state,
+        id=0,
+        app_id=group.app_id,
+        group_id=group.id,
+        version=version,
+        plan=plan,
+        state=RolloutState.PENDING if group.policy.require_approval else state,
         created_at=now,
         created_by=by,
         halted_at=now if paused else None,
@@ -212,9 +212,9 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     if is_last_stage(rollout):
         return _waive(rollout)
     leading = [variant for variant in names if by_variant[variant].stage == rollout.stage]
-    tested = [variant for variant in leading if _has_live_update(rollout, variant)]
+    updated = [variant for variant in leading if _has_live_update(rollout, variant)]
     passed = [variant for variant in leading if has_passed(rollout, variant)]
-    tested = passed or tested
+    tested = passed or updated
     stage = rollout.stage + 1
     moved = {
         name: stages.enter(rollout.plan, by_variant[name], stage) for name in tested or leading
@@ -222,7 +222,9 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     return replace(
         _in_stage(rollout, stage, now),
         by_variant=by_variant | moved,
-        evidence={name: found for name, found in rollout.evidence.items() if name not in moved},
+        evidence={
+            name: evidence for name, evidence in rollout.evidence.items() if name not in moved
+        },
         cleared=_cleared(rollout, tested),
         skipped=rollout.skipped if passed else (*rollout.skipped, rollout.stage),
     )
@@ -250,13 +252,14 @@ def _waive(rollout: Rollout) -> Rollout:
 
 def _has_live_update(rollout: Rollout, variant: str) -> bool:
     """Return whether some machine of a variant has updated, and still checks in."""
-    found = rollout.evidence.get(variant, Evidence())
+    evidence = rollout.evidence.get(variant, Evidence())
     tally = rollout.variants.get(variant)
-    # `found` is counted periodically, and may not have the first success yet. `tally` is always
+    # `evidence` is counted periodically, and may not have the first success yet. `tally` is always
     # current, but includes the machines that have gone missing since (`lost`). Of the updated
     # machines, `overdue` have missed their last check.
-    updated = max(found.updated, tally.succeeded - found.lost if tally else 0)
-    return updated > found.overdue
+    succeeded = tally.succeeded - evidence.lost if tally else 0
+    updated = max(evidence.updated, succeeded)
+    return updated > evidence.overdue
 
 
 def with_variants(rollout: Rollout, by_variant: dict[str, VariantStage], now: float) -> Rollout:
@@ -291,6 +294,7 @@ def _in_stage(rollout: Rollout, stage: int, now: float) -> Rollout:
 
 
 def _cleared(rollout: Rollout, widened: list[str]) -> tuple[str, ...] | None:
+    """Return `rollout.cleared` with the variants whose share has just grown."""
     return tuple(sorted({*(rollout.cleared or ()), *widened})) if widened else rollout.cleared
 
 
@@ -325,11 +329,16 @@ def has_passed(rollout: Rollout, variant: str) -> bool:
     (`confirmed`). `stuck` is set if more machines are missing or have rolled back than the stage
     tolerates.
     """
-    found = rollout.evidence.get(variant)
-    return found is not None and not found.stuck and found.confirmed >= max(found.needed, 1)
+    evidence = rollout.evidence.get(variant)
+    return (
+        evidence is not None
+        and not evidence.stuck
+        and evidence.confirmed >= max(evidence.needed, 1)
+    )
 
 
 def _require(rollout: Rollout, done: str, states: Iterable[RolloutState]) -> None:
+    """Raise ConflictError unless a rollout is in one of `states`. `done` is a verb: "paused"."""
     if rollout.state in states:
         return
     hints = {

@@ -134,8 +134,8 @@ def _vanished(rollout: Rollout, machines: Sequence[MachineCount]) -> list[Machin
     of 90 others, the 6 are returned. If 60 of the 90 are silent too, as in an outage, none is.
     """
 
-    def silent_share(some: list[MachineCount]) -> float:
-        return total(count for count in some if count.is_silent) / max(total(some), 1)
+    def silent_share(counts: list[MachineCount]) -> float:
+        return total(count for count in counts if count.is_silent) / max(total(counts), 1)
 
     running = {count for count in machines if same_version(count.version, rollout.version)}
     silent_among_updated = silent_share(

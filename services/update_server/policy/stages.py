@@ -157,7 +157,9 @@ def take_place(rollout: Rollout, machine: MachineRecord, record: Participant | N
     else:
         # A first grant lowers both `places` and `substitutes`, whether or not the machine is in the
         # share. A `places` of None (no limit) or 0 stays as it is.
-        places = stage_state.places and stage_state.places - 1
+        places = stage_state.places
+        if places:
+            places -= 1
         stage_state = replace(
             stage_state, places=places, substitutes=max(stage_state.substitutes - 1, 0)
         )

@@ -71,9 +71,8 @@ def watch(
         is_stalled = True
     elif _is_overdue(state.group.policy, moved_at, now):
         # `RESERVED_FOR` is the eight days that machines get for their own reboot windows.
-        is_excused = still_for <= RESERVED_FOR and _only_waits(
-            state, rollout, group_count, snapshot
-        )
+        is_in_time = still_for <= RESERVED_FOR
+        is_excused = is_in_time and _only_waits(state, rollout, group_count, snapshot)
         is_stalled = not is_excused
     else:
         is_stalled = False
@@ -88,7 +87,7 @@ def _is_held_up(rollout: Rollout, still_for: float) -> bool:
     separately, in `by_variant`. `holds_reboots` marks a hold that silent machines have caused,
     which does not get the hour to end by itself.
     """
-    has_silence = any(own.holds_reboots for own in rollout.by_variant.values())
+    has_silence = any(stage.holds_reboots for stage in rollout.by_variant.values())
     may_end = thresholds.has_default_rules(rollout.plan) and not has_silence and still_for < HOUR
     return bool(holds.reasons(rollout)) and not may_end
 
@@ -100,9 +99,8 @@ def _has_work(rollout: Rollout, group_count: GroupCount) -> bool:
         return rollout.updated < rollout.members
     # If all machines of the group have been silent for so long that they count as gone, the
     # count is empty. The rollout has not ended then, and must still be able to stall.
-    return group_count.updated < group_count.members or (
-        rollout.had_members and not group_count.versions
-    )
+    are_all_gone = rollout.had_members and not group_count.versions
+    return group_count.updated < group_count.members or are_all_gone
 
 
 def _only_waits(
@@ -116,12 +114,11 @@ def _only_waits(
     """
     if not snapshot.reboot_waits or not all(map(_is_own_window, snapshot.reboot_waits)):
         return False
-    can_succeed = machine_counts.is_enough(
-        rollout, group_count.members - group_count.failed, group_count
-    )
-    return (can_succeed or rollout.percent < 100) and not progress.blocker(
-        state, rollout, group_count
-    )
+    not_failed = group_count.members - group_count.failed
+    can_succeed = machine_counts.is_enough(rollout, not_failed, group_count)
+    if rollout.percent >= 100 and not can_succeed:
+        return False
+    return not progress.blocker(state, rollout, group_count)
 
 
 def _is_own_window(reason: str) -> bool:
@@ -140,8 +137,8 @@ def _is_overdue(policy: Policy, moved_at: float, now: float) -> bool:
     The rollout gets a day, or the period of the group's limit plus an hour if that is longer. If
     the group has windows, the first one after the last move must also have opened six hours ago.
     """
-    pace = policy.period + HOUR if policy.max_per_period else 0
-    if now < moved_at + max(DAY, pace):
+    limit_seconds = policy.period + HOUR if policy.max_per_period else 0
+    if now < moved_at + max(DAY, limit_seconds):
         return False
     # Step forward from the last move to a time when no window is open. The wait at that time ends
     # when the next window opens. Without such a time within a day, windows are no excuse.

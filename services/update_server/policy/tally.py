@@ -57,16 +57,14 @@ def failed(participant: Participant, event: Event, *, failed_before: bool) -> Pa
 
 def heard_from(participant: Participant) -> Participant:
     """Return the record of a machine that is heard from again, whose silence is thus no failure."""
-    failure, strike = (
-        "" if outcome == State.SILENT else outcome
-        for outcome in (participant.failure, participant.strike)
-    )
+    failure = "" if participant.failure == State.SILENT else participant.failure
+    strike = "" if participant.strike == State.SILENT else participant.strike
     return replace(participant, failure=failure, strike=strike)
 
 
 def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Rollout:
     """Return a rollout whose counts have one machine's new record in place of its old one."""
-    before = _counts(old and in_this_round(old, rollout))
+    before = _counts(in_this_round(old, rollout) if old else None)
     after = _counts(new)
     changes = {name: after[name] - before[name] for name in after}
     # `brake_granted` is the number of machines that take part in this round. A reset takes out
@@ -75,7 +73,7 @@ def recount(rollout: Rollout, old: Participant | None, new: Participant) -> Roll
     if old and old.resets != new.resets and (old.succeeded or old.failure):
         changes["brake_granted"] = 1
     totals: dict[str, Any] = {
-        name: max(getattr(rollout, name) + by, 0) for name, by in changes.items() if by
+        name: max(getattr(rollout, name) + change, 0) for name, change in changes.items() if change
     }
     variant_tally = rollout.variants.get(new.variant, VariantTally())
     variant_tally = VariantTally(

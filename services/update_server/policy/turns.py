@@ -37,10 +37,11 @@ def turn_wait(
     if rollout is None and is_newer(wanted, machine.version):
         rollout = state.earlier.get(wanted)
     source = report.channel or state.catalog.source(state.group.channel)
-    wait = _share_wait(state, rollout, machine, source, wanted, next_version)
-    return (
-        wait if wait or not rollout else _evidence_wait(state, rollout, machine, next_version, now)
-    )
+    if wait := _share_wait(state, rollout, machine, source, wanted, next_version):
+        return wait
+    if rollout is None:
+        return None
+    return _evidence_wait(state, rollout, machine, next_version, now)
 
 
 def _share_wait(
@@ -58,7 +59,7 @@ def _share_wait(
     usually the version itself, decides whether a percentage includes the machine.
     """
     group_percent = state.group.policy.percent
-    excluding = []
+    excluding = []  # Each entry has a percentage, its reason, and the start of a sentence.
     record = state.participants.get((version, machine.id))
     if rollout and not stages.admits(rollout, machine, record):
         percent = stages.of_machine(rollout, machine).percent
@@ -70,9 +71,9 @@ def _share_wait(
     if not shares.includes(group_percent, machine.id, state.catalog.cohort(source, version)):
         excluding.append((group_percent, Reason.PERCENT, f"the group limits {version} to"))
     for needed in dict.fromkeys((version, next_version)):
-        signed = state.catalog.offer(source, needed).percent
-        if not shares.includes(signed, machine.id, state.catalog.cohort(source, needed)):
-            excluding.append((signed, Reason.SIGNED_PERCENT, f"{needed} is signed for"))
+        signed_percent = state.catalog.offer(source, needed).percent
+        if not shares.includes(signed_percent, machine.id, state.catalog.cohort(source, needed)):
+            excluding.append((signed_percent, Reason.SIGNED_PERCENT, f"{needed} is signed for"))
     if not excluding:
         return None
     percent, reason, subject = min(excluding, key=lambda share: share[0])

@@ -56,12 +56,8 @@ def apply(state: GroupState, change: Change, report: Report, last_seen: float) -
         not report.is_from_agent and _is_quick_return(state, change, previous, previous_since)
     )
     is_clone = machine.shared_at is not None
-    if (
-        abandoned
-        and is_rollback
-        and not is_clone
-        and not outcomes.has_rolled_back(machine, abandoned)
-    ):
+    may_count = is_rollback and not is_clone
+    if abandoned and may_count and not outcomes.has_rolled_back(machine, abandoned):
         detail = f"the machine returned from {previous} to {version}"
         outcomes.infer_rollback(state, change, abandoned, detail)
     elif machine.state not in FAILURES:
@@ -92,7 +88,8 @@ def _is_quick_return(
 def _settle_order(state: GroupState, change: Change, previous: str) -> None:
     """End the machine's order if its new version is the ordered one, or is not on the way there.
 
-    This also sets `left_version` after an order back, until the machine has that version again.
+    If it was ordered back to an older version, `left_version` records the one that it left. That is
+    cleared when the machine runs that version again, or a newer one.
     """
     machine = change.machine
     version = machine.version

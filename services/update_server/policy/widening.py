@@ -80,8 +80,8 @@ def tick(
             rollout = replace(rollout, barriers=_barriers(state, rollout, snapshot, now))
         rollout = _finish(rollout, group_count, now)
     else:
-        # The rollout is paused or stopped, or the group must not give out the version. `since` is
-        # when a stage began to wait for its machines, and that wait starts again afterwards.
+        # The rollout is paused or stopped, or the group must not give out the version. A stage's
+        # `since` is when it began to wait for its machines, and that wait starts again afterwards.
         idle = {
             variant: replace(stage_state, since=None, substitutes=0)
             for variant, stage_state in rollout.by_variant.items()
@@ -125,14 +125,15 @@ def _by_variant(
 ) -> dict[str, list[MachineCount]]:
     """Return the counted machines by variant, without those that the version is not for."""
     source = state.catalog.source(state.group.channel)
-    found = defaultdict(list)
+    by_variant = defaultdict(list)
     for count in snapshot.machines:
         # A machine whose flavor has no build may switch to another, so it is offered the version.
-        if count.variant in flavors.ALL or architecture.has_build(
+        is_flavor = count.variant in flavors.ALL
+        if is_flavor or architecture.has_build(
             state.catalog, source, rollout.version, count.variant
         ):
-            found[count.variant].append(count)
-    return dict(found)
+            by_variant[count.variant].append(count)
+    return dict(by_variant)
 
 
 def _with_holds(rollout: Rollout, machines: dict[str, list[MachineCount]]) -> Rollout:
@@ -175,11 +176,13 @@ def _widen(
         # The count may be some seconds old, and each grant since then has taken a place.
         grants_at_count = stages.of_variant(snapshot.rollout, variant).grants
         granted_since_count = max(stage_state.grants - grants_at_count, 0)
+        places = verdict.places  # None means that all machines of the share may update.
+        if places:
+            places = max(places - granted_since_count, 0)
         stage_state = replace(
             stage_state,
             since=None if is_idle else stage_state.since or now,
-            # None means that all machines of the share may update, and stays None.
-            places=verdict.places and max(verdict.places - granted_since_count, 0),
+            places=places,
             substitutes=0 if is_idle else max(verdict.substitutes - granted_since_count, 0),
             retries=max(verdict.retries - granted_since_count, 0),
         )
@@ -193,17 +196,17 @@ def _widen(
                 stage_state = _climb(rollout.plan.ramp, stage_state, stage_evidence, seconds)
         by_variant[variant] = stage_state
     # The evidence of a variant that has just entered its next stage is out of date, and is dropped.
-    counted = {
+    current_evidence = {
         variant: verdict.evidence
         for variant, verdict in verdicts.items()
         if by_variant[variant].stage == rollout.by_variant[variant].stage
         and (verdict.evidence.members or verdict.substitutes)
     }
-    stuck = [found for found in counted.values() if found.stuck]
+    stuck = [counts for counts in current_evidence.values() if counts.stuck]
     return replace(
         rollouts.with_variants(rollout, by_variant, now),
-        evidence=counted,
-        stuck=sum(found.stuck for found in stuck),
+        evidence=current_evidence,
+        stuck=sum(counts.stuck for counts in stuck),
         stuck_reason=stuck[0].stuck_reason if stuck else "",
         vacancies=tuple(
             sorted(v for v, stage_state in by_variant.items() if stage_state.substitutes)
@@ -237,10 +240,14 @@ def _cannot_start(
 
 
 def _soak(
-    rollout: Rollout, variant: str, stage_state: VariantStage, found: Evidence, seconds: float
+    rollout: Rollout,
+    variant: str,
+    stage_state: VariantStage,
+    stage_evidence: Evidence,
+    seconds: float,
 ) -> VariantStage:
     """Let the soak time run while enough machines have updated, and then enter the next stage."""
-    if found.updated < found.needed:
+    if stage_evidence.updated < stage_evidence.needed:
         return stage_state
     stage = rollout.plan.stages[stage_state.stage]
     before = rollout.evidence.get(variant)
@@ -250,18 +257,24 @@ def _soak(
     # A stage with `confirm` needs an operator's confirmation. `rollout.stage` is the stage of the
     # variant that has come furthest. If that is a later one, the confirmation was given already.
     is_confirmed = not stage.confirm or rollout.stage > stage_state.stage
-    if stage_state.elapsed < stage.soak or found.proofs < found.needed or not is_confirmed:
+    if (
+        stage_state.elapsed < stage.soak
+        or stage_evidence.proofs < stage_evidence.needed
+        or not is_confirmed
+    ):
         return stage_state
     return stages.enter(rollout.plan, stage_state, stage_state.stage + 1)
 
 
-def _climb(ramp: Ramp, stage_state: VariantStage, found: Evidence, seconds: float) -> VariantStage:
+def _climb(
+    ramp: Ramp, stage_state: VariantStage, stage_evidence: Evidence, seconds: float
+) -> VariantStage:
     """Let a ramp's share grow, if a machine has soaked and no machines are queuing.
 
     Machines queue, for example, for the group's limit on concurrent updates. If the share grew
     meanwhile, they would all update at once later.
     """
-    if obstacles.backlog(found) or not found.proofs:
+    if obstacles.backlog(stage_evidence) or not stage_evidence.proofs:
         return stage_state
     elapsed = stage_state.elapsed + seconds
     return replace(stage_state, elapsed=elapsed, percent=stages.ramp_percent(ramp, elapsed))
@@ -282,12 +295,11 @@ def _barriers(
     soak = max(stages.longest_soak(rollout), stages.settings(rollout.plan, 0).soak)
     trials = []
     for trial in rollout.barriers:
+        tester = testers.get(trial.pilot)
         if trial.passed:
             trials.append(trial)
-        elif (
-            barrier_tester := testers.get(trial.pilot)
-        ) and barrier_tester.variant == trial.variant:
-            part = stage_parts.part_of(rollout, barrier_tester, soak, waited=barrier_tester.age)
+        elif tester and tester.variant == trial.variant:
+            part = stage_parts.part_of(rollout, tester, soak, waited=tester.age)
             is_passed = part is Part.SOAKED and now - state.steady_since >= soak
             # With one of these parts, the machine is not on its way through the barrier any more.
             has_given_up = part in (Part.EXPECTED, Part.SPARE, Part.UNABLE, Part.EXEMPT)

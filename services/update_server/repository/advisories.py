@@ -17,10 +17,12 @@ def read(session: trust.Session, channels: Iterable[str], previous: Advisories) 
 
     A file that cannot be read never keeps releases from machines: it becomes the `problem`.
     """
-    known = {each.sha256: each for found in previous.lists.values() for each in found.values()}
+    by_digest = {
+        packed.sha256: packed for flavors in previous.lists.values() for packed in flavors.values()
+    }
     lists: dict[str, dict[str, PackedList]] = {}
     problem = ""
-    total = 0
+    total_bytes = 0
     for channel in channels:
         try:
             targets = list(session.supplement(channel, VULNERABILITIES).values())
@@ -33,13 +35,17 @@ def read(session: trust.Session, channels: Iterable[str], previous: Advisories) 
             flavor = str(fields.get("flavor"))
             try:
                 as_of = parse_time(fields.get("as_of")).timestamp()
-                if (other := lists.get(version, {}).get(flavor)) and other.as_of >= as_of:
+                kept = lists.get(version, {}).get(flavor)
+                if kept and kept.as_of >= as_of:
                     continue
-                if (total := total + target.size) > _MAX_TOTAL_BYTES:
+                total_bytes += target.size
+                if total_bytes > _MAX_TOTAL_BYTES:
                     return Advisories(lists, "the advisories are too large to keep them all")
-                lists.setdefault(version, {})[flavor] = known.get(target.sha256) or PackedList(
-                    target.sha256, as_of, vulnerabilities.download(session, target)
-                )
+                packed = by_digest.get(target.sha256)
+                if packed is None:
+                    data = vulnerabilities.download(session, target)
+                    packed = PackedList(target.sha256, as_of, data)
+                lists.setdefault(version, {})[flavor] = packed
             except trust.TrustError as error:
                 problem = f"the advisories of {version} cannot be read: {error.message}"
                 if isinstance(error, trust.UnreachableError | trust.SlowDownloadError):

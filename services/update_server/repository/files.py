@@ -70,11 +70,11 @@ def route(location: Location, admit: Admit) -> Route:
 
 def _file(location: Location, name: str, request: Request) -> Response:
     # A signed file never changes, except for the timestamp.
-    fixed = name != "metadata/timestamp.json" and not name.startswith(_OUTSIDE_TUF)
+    is_immutable = name != "metadata/timestamp.json" and not name.startswith(_OUTSIDE_TUF)
     # A proxy must not pass on to anybody what it has fetched with one machine's credential.
     audience = "private" if "authorization" in request.headers else "public"
     headers = {
-        "Cache-Control": f"{audience}, max-age=31536000, immutable" if fixed else "no-cache",
+        "Cache-Control": f"{audience}, max-age=31536000, immutable" if is_immutable else "no-cache",
         "X-Content-Type-Options": "nosniff",
     }
     directory = location.directory
@@ -96,25 +96,24 @@ def _plain_file(directory: Path, name: str, headers: dict[str, str]) -> Response
 
 
 def _passed_through(
-    location: Location, name: str, wanted: str, headers: dict[str, str]
+    location: Location, name: str, range_header: str, headers: dict[str, str]
 ) -> Response:
-    match = _RANGE.fullmatch(wanted)
-    span = (int(match[1]), int(match[2])) if match and int(match[1]) <= int(match[2]) else None
+    """Stream a file, or the requested range of it, from the repository's source."""
+    span = _byte_range(range_header)
 
     def read() -> Iterator[bytes]:
         with location.borrowed() as source:
             fetcher: Any = source.fetcher
             url = source.base + name
-            yield from (
-                fetcher.part(url, span[0], span[1] - span[0] + 1) if span else fetcher.fetch(url)
-            )
+            yield from fetcher.part(url, span.start, len(span)) if span else fetcher.fetch(url)
 
+    # The first chunk is read before the response starts, so that a failure can set the status.
     chunks = read()
     try:
         first = next(chunks, b"")
     except (DownloadError, StrakeError) as error:
         if isinstance(error, trust.RangeNotSupportedError):
-            return _passed_through(location, name, "", headers)
+            return _passed_through(location, name, range_header="", headers=headers)
         if isinstance(error, DownloadHTTPError) and error.status_code in (403, 404, 410):
             return _not_found()
         _log.debug("cannot serve %s: %s", name, error)
@@ -122,10 +121,19 @@ def _passed_through(
     if span and not first:
         return PlainTextResponse("the range is beyond the end of the file\n", 416)
     if span:
-        headers = {**headers, "Content-Range": f"bytes {span[0]}-{span[1]}/*"}
+        headers = {**headers, "Content-Range": f"bytes {span.start}-{span.stop - 1}/*"}
     return StreamingResponse(
         itertools.chain([first], chunks), 206 if span else 200, headers, _BINARY
     )
+
+
+def _byte_range(header: str) -> range | None:
+    """Return the offsets that a Range header such as `bytes=0-499` asks for, or else None."""
+    match = _RANGE.fullmatch(header)
+    if match is None:
+        return None
+    first, last = map(int, match.groups())
+    return range(first, last + 1) if first <= last else None
 
 
 def _not_found() -> Response:

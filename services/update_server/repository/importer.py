@@ -37,7 +37,7 @@ from services.update_server.store.schema import applications, channels, groups, 
 
 _INTERVAL = 60
 _RETRY = 5
-"""The interval while the repository cannot be read, lacks files, or is behind the database."""
+"""The seconds between readings while the repository is unreadable, lacks files, or is behind."""
 _MOVED = "the release repository has moved, and the update server still uses the old place"
 _OURS = applications.c.id == OS_APP_ID
 
@@ -54,7 +54,7 @@ class ReleaseImporter:
         self._cache = cache
         self._lock = asyncio.Lock()
         self._read_at = 0.0
-        self._timestamp = b""
+        self._timestamp = b""  # The location's fingerprint at the last reading.
         self._warning = ""
         self._contents: reader.Contents | None = None
         self._interval = _INTERVAL
@@ -66,8 +66,8 @@ class ReleaseImporter:
             StrakeError: it cannot be used, and the database knows no earlier state of it.
         """
         async with self._server.db.read() as conn:
-            known = await conn.scalar(sa.select(applications.c.signed).where(_OURS))
-        await self.refresh(strict=not known)
+            was_imported = await conn.scalar(sa.select(applications.c.signed).where(_OURS))
+        await self.refresh(strict=not was_imported)
 
     async def catch_up(self) -> None:
         """Read the repository now if it is a directory that has changed."""
@@ -82,9 +82,9 @@ class ReleaseImporter:
         """
         async with self._lock:
             now = self._server.clock()
-            timestamp = self._location.fingerprint()
+            fingerprint = self._location.fingerprint()
             interval = _RETRY if await self._is_behind() else self._interval
-            if timestamp == self._timestamp and 0 <= now - self._read_at < interval:
+            if fingerprint == self._timestamp and 0 <= now - self._read_at < interval:
                 return
             try:
                 contents = await asyncio.to_thread(
@@ -97,7 +97,7 @@ class ReleaseImporter:
             else:
                 await self._accept(contents, now)
             self._read_at = now
-            self._timestamp = timestamp
+            self._timestamp = fingerprint
 
     async def _accept(self, contents: reader.Contents, now: float) -> None:
         """Store a successful reading, serve its files, and log what is missing."""
@@ -114,7 +114,8 @@ class ReleaseImporter:
         advisories = self._server.advisories
         advisories.lists = contents.advisories.lists
         advisories.problem = contents.advisories.problem
-        warnings += [advisories.problem] if advisories.problem else []
+        if advisories.problem:
+            warnings.append(advisories.problem)
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
             warnings.append(f"no machine is offered {', '.join(names[-5:])}: files are missing")
@@ -137,9 +138,9 @@ class ReleaseImporter:
         """Return whether another replica has stored a newer state of the same repository."""
         if self._contents is None:
             return False
-        same = applications.c.root_digest == self._contents.root_digest
+        same_root = applications.c.root_digest == self._contents.root_digest
         async with self._server.db.read() as conn:
-            stored = await conn.scalar(sa.select(applications.c.snapshot).where(_OURS, same))
+            stored = await conn.scalar(sa.select(applications.c.snapshot).where(_OURS, same_root))
         return (stored or 0) > self._contents.snapshot
 
     async def _stored_packages(self) -> dict[str, Package]:
@@ -268,9 +269,12 @@ async def _add_channels(
     # the group is created paused. Once a reading has covered all channels, with none `left_out` as
     # invalid, later channels are really new, and their groups are no longer paused.
     restored = (await restore_history.load(conn)).pause_new_groups
+    paused_at = now if restored else None
     for name in new:
         channel = Channel(OS_APP_ID, name, source=name)
-        group = Group(OS_APP_ID, name, name, name.capitalize(), paused_at=now if restored else None)
+        group = Group(
+            OS_APP_ID, id=name, channel=name, label=name.capitalize(), paused_at=paused_at
+        )
         await conn.execute(
             insert(conn, channels).values(rows.dump(channel)).on_conflict_do_nothing()
         )

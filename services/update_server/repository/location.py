@@ -43,18 +43,21 @@ class Location:
         self._place = place
         self._is_http = place.startswith(("http://", "https://"))
         self.directory = None if trust.is_url(place) else Path(place)
-        if (self.directory and "://" in place) or (self._is_http and not _is_valid(place)):
+        has_unknown_scheme = self.directory is not None and "://" in place
+        if has_unknown_scheme or (self._is_http and not _is_valid(place)):
             raise InvalidError(
                 "--repository is neither a directory nor a valid http://, https:// or oci:// URL",
                 "percent-encode the special characters of a password, and leave out any query",
             )
-        self._shown = place
-        if not self.directory:
-            self._shown = (
-                without_secrets(place) if self._is_http else reference.split_login(place)[0]
-            )
-        self.public_url = place.rstrip("/") if self._is_http and place == self._shown else None
+        # `_shown` is the place without its login.
+        if self.directory:
+            self._shown = place
+        elif self._is_http:
+            self._shown = without_secrets(place)
+        else:
+            self._shown = reference.split_login(place)[0]
         self.has_login = place != self._shown
+        self.public_url = place.rstrip("/") if self._is_http and not self.has_login else None
         age = datetime.timedelta(seconds=max_age) if max_age else None
         self._expiry = trust.Expiry(age, hint=_EXPIRED_HINT)
         self._idle: list[trust.Source] = []
@@ -69,7 +72,7 @@ class Location:
     @contextlib.contextmanager
     def borrowed(self) -> Iterator[trust.Source]:
         """Yield a source for one thread. It is reused, so that a registry's tag is seldom read."""
-        idle = self._idle
+        idle = self._idle  # If `changed` replaces the list meanwhile, this source is dropped too.
         try:
             source = idle.pop()
         except IndexError:
@@ -100,8 +103,9 @@ class Location:
             # If the web server is down, the reading of the metadata says so.
             with contextlib.suppress(DownloadError, trust.TrustError):
                 content = source.fetcher.download_bytes(source.base + _MOVED_TO, _MAX_PLACE)
-        # Some web servers answer every request with a page.
-        if _PLACE.fullmatch(place := content.decode(errors="replace").strip()):
+        place = content.decode(errors="replace").strip()
+        # Some web servers answer every request with a page, so the text must look like a place.
+        if _PLACE.fullmatch(place):
             raise RepositoryMovedError(
                 f"the repository {self} has moved to {place}",
                 "pass the new directory, or the bucket's https:// URL, to --repository",
@@ -109,9 +113,11 @@ class Location:
 
     def fingerprint(self) -> bytes:
         """Return something that changes when a directory's contents do, or nothing for a URL."""
+        if self.directory is None:
+            return b""
         for name in (_MOVED_TO, "metadata/timestamp.json", artifact.LAYOUT_INDEX, "manifest.json"):
             with contextlib.suppress(OSError):
-                return (self.directory / name).read_bytes() if self.directory else b""
+                return (self.directory / name).read_bytes()
         return b""
 
 
@@ -127,10 +133,12 @@ def has_file(source: trust.Source, name: str) -> bool:
 def _is_valid(url: str) -> bool:
     try:
         parts = urlsplit(url)
+        # In https://user:12/34@host, an unescaped slash puts the end of the login into the path.
+        is_login_cut = "@" in parts.path and ":" in parts.netloc and "@" not in parts.netloc
         return (
             bool(parts.hostname)
             and parts.port != 0
-            and not ("@" in parts.path and ":" in parts.netloc and "@" not in parts.netloc)
+            and not is_login_cut
             and not (parts.query or parts.fragment)
         )
     except ValueError:

@@ -90,17 +90,12 @@ def read(
     digest = hashlib.sha256(root).hexdigest()
     moment = datetime.datetime.fromtimestamp(now, datetime.UTC)
     with trust.session(cache / digest[:16], root, source, moment) as session:
-        channels = []
-        left_out = []
-        for name in filter(source.has_channel, session.channel_names()):
-            try:
-                channels.append(session.channel(name))
-            except (trust.TestKeyError, trust.ExpiredError) as error:
-                left_out.append(f"channel {name} is left out: {error.message}")
+        channels, left_out = _usable_channels(session, source)
         packages = _packages(session, channels)
         served: set[tuple[str, ...]] = set()
         missing: set[tuple[str, str]] = set()
         unchanged = previous is not None and previous.snapshot == session.snapshot.version
+        # At a URL, the files that were there before are trusted until the repository changes.
         known_served = previous.served if previous and unchanged and not location.directory else ()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
@@ -112,22 +107,29 @@ def read(
                 if package.offers[channel.name].pruned:
                     continue
                 # `rank` is 0 for the channel's newest release.
-                present = signed = {files.variant.name for files in offer.all_files}
                 is_relevant = location.directory or rank < _NEWEST or offer.version in barriers
                 is_known_complete = rank >= _WATCHED and key in known_served
+                signed_variants = {files.variant.name for files in offer.all_files}
+                present_variants = signed_variants
                 if is_relevant and not is_known_complete:
-                    present = _present(source, channel.name, offer)
-                served.update([key] if present == signed else ((*key, name) for name in present))
-                if not present:
+                    present_variants = _present(source, channel.name, offer)
+                if present_variants == signed_variants:
+                    served.add(key)
+                else:
+                    served.update((*key, variant) for variant in present_variants)
+                if not present_variants:
                     missing.add(key)
                 elif rank < _NEWEST and not package.release_notes:
-                    was_served = previous and key in previous.served
-                    old = previous.packages[version] if previous and was_served else None
+                    old = (
+                        previous.packages[version] if previous and key in previous.served else None
+                    )
                     notes = _notes(session, channel.name, package, old, unchanged=unchanged)
                     packages[version] = replace(package, release_notes=notes)
         names = tuple(channel.name for channel in channels)
         snapshot = session.snapshot.version
-        lists = advisories.read(session, names, previous.advisories if previous else Advisories())
+        vulnerability_lists = advisories.read(
+            session, names, previous.advisories if previous else Advisories()
+        )
     location.changed()
     return Contents(
         digest,
@@ -137,8 +139,22 @@ def read(
         left_out,
         frozenset(served),
         frozenset(missing),
-        lists,
+        vulnerability_lists,
     )
+
+
+def _usable_channels(
+    session: trust.Session, source: trust.Source
+) -> tuple[list[trust.Channel], list[str]]:
+    """Return the verified channels, and a sentence for each one that machines would reject."""
+    channels = []
+    left_out = []
+    for name in filter(source.has_channel, session.channel_names()):
+        try:
+            channels.append(session.channel(name))
+        except (trust.TestKeyError, trust.ExpiredError) as error:
+            left_out.append(f"channel {name} is left out: {error.message}")
+    return channels, left_out
 
 
 def completed(location: Location, contents: Contents, known: Mapping[str, Package]) -> Contents:
@@ -223,8 +239,8 @@ def _notes(
     }
     if not texts:
         return old.release_notes if old else _own_notes(session, channel, package.version)
-    share = _MAX_NOTES // len(texts)
-    parts = (f"# In {name}\n\n{text}\n\n"[:share] for name, text in texts.items())
+    max_length = _MAX_NOTES // len(texts)
+    parts = (f"# In {name}\n\n{text}\n\n"[:max_length] for name, text in texts.items())
     return "\n\n".join(part.rstrip() for part in parts).replace("\0", "")[:_MAX_NOTES]
 
 
@@ -281,7 +297,9 @@ def _packages(session: trust.Session, channels: list[trust.Channel]) -> dict[str
     for channel in channels:
         for withdrawal in channel.withdrawn:
             version = str(withdrawal.version)
-            offers.setdefault(version, {})[channel.name] = Offer(0, withdrawn=withdrawal.why)
+            offers.setdefault(version, {})[channel.name] = Offer(
+                percent=0, withdrawn=withdrawal.why
+            )
         for offer in channel.offers:
             version = str(offer.version)
             floor = str(offer.barrier) if offer.barrier else None

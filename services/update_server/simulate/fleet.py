@@ -112,7 +112,8 @@ class Fleet:
                     self._on_trouble(error.message)
                 self.retries[error.message] += 1
                 await asyncio.sleep(error.retry_s)
-        self.checks += app.update_check
+        if app.update_check:
+            self.checks += 1
         for event in app.events:
             self.events[event.kind] += 1
             self._on_event(machine, event)
@@ -125,7 +126,7 @@ class _Client:
             url = urlsplit(target.url)
             self._port = url.port or {"http": 80, "https": 443}[url.scheme]
         except (ValueError, KeyError):
-            url = urlsplit("")
+            url = urlsplit("")  # It has no host, and so is refused below.
         if not url.hostname:
             raise SimulationError(f"{target.url} is not an HTTP or HTTPS URL")
         self.has_connected = False
@@ -134,7 +135,8 @@ class _Client:
         self._tls = (target.tls or client_context()) if url.scheme == "https" else None
         base = quote(url.path.rstrip("/").removesuffix(omaha.UPDATE_PATH), "/%")
         self._path = f"{base}{omaha.UPDATE_PATH}/"
-        self._headers = {"Host": url.netloc.rpartition("@")[2], "Content-Type": omaha.CONTENT_TYPE}
+        _login, _, host_and_port = url.netloc.rpartition("@")
+        self._headers = {"Host": host_and_port, "Content-Type": omaha.CONTENT_TYPE}
         if target.token:
             self._headers["Authorization"] = f"Bearer {target.token}"
         self._idle: list[http1.AsyncConnection] = []
@@ -191,14 +193,15 @@ class _Client:
 
 
 def _check_status(response: http1.Response) -> None:
+    """Raise unless the status is 200. The error is transient for 429 and for 500 and above."""
+    if response.status == HTTPStatus.OK:
+        return
     message = f"the server answered {response.status} {response.reason}"
     if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
         raise SimulationError(message, "give the group's machine credential with --machine-token")
     if response.status == HTTPStatus.TOO_MANY_REQUESTS:
         message += ": it limits the rate of new machines from one address"
     elif response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
-        if response.status == HTTPStatus.OK:
-            return
         raise SimulationError(message, "check that the URL is that of an update server")
     error = _TransientError(message)
     pause = response.headers.get("retry-after", "")

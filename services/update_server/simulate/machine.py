@@ -79,7 +79,8 @@ class SimulatedMachine:
             answer = (yield self._request(check=True)) or UpdateCheck()
             self.reason = answer.reason
             if self.staged and answer.version != self.staged:
-                cancelled, self.staged = self.staged, ""
+                cancelled = self.staged
+                self.staged = ""
                 yield self._report(EventKind.DEFERRED, cancelled, "the update was cancelled")
             if self.staged and not answer.hold_reboot:
                 if self.staged in self._behavior.silent_versions:
@@ -89,12 +90,13 @@ class SimulatedMachine:
             elif answer.version not in ("", self.version, self.staged):
                 yield from self._install(answer)
                 if self.staged and not answer.hold_reboot:
-                    continue
+                    continue  # Ask again at once, and reboot if the server still allows it.
             yield self._pause(answer.poll_interval_s)
 
     def _install(self, offer: UpdateCheck) -> Life:
         version = offer.version
-        if version in self.failed and offer.order in ("", self._used_order):
+        has_new_order = offer.order not in ("", self._used_order)
+        if version in self.failed and not has_new_order:
             why = f"{version} was rolled back on this machine"
             yield self._report(EventKind.DEFERRED, version, why)
             return
@@ -128,8 +130,9 @@ class SimulatedMachine:
             yield self._report(EventKind.COMPLETE, version, previous=previous)
 
     def _pause(self, poll_interval_s: int = 0) -> float:
-        own = self._random.uniform(self._behavior.min_sleep_s, self._behavior.max_sleep_s)
-        return min(own, poll_interval_s or own)
+        """Return a random time between two checks, at most the server's interval if it set one."""
+        seconds = self._random.uniform(self._behavior.min_sleep_s, self._behavior.max_sleep_s)
+        return min(seconds, poll_interval_s) if poll_interval_s else seconds
 
     def _report(
         self, kind: EventKind, version: str, message: str = "", code: int = 0, previous: str = ""
