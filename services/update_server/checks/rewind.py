@@ -29,7 +29,7 @@ async def rewind(db: Database, clock: Callable[[], float]) -> None:
     for row in keys:
         async with db.write() as conn:
             if locked := await groups.try_lock(conn, row.app_id, row.id):
-                group = locked[0]
+                group, _revision = locked
                 now = clock()
                 await groups.save(conn, group, rules.rewind_group(group, now))
                 await groups.rewind_grants(conn, group, now)

@@ -131,8 +131,9 @@ class Ticker:
     async def tick(self) -> None:
         """Bring every group up to the present."""
         self._awake_since = self.listening_since
-        if (back := self._ticked - self._clock()) > clock.TOLERANCE:
-            _log.warning("the clock has gone back by %d s", back)
+        seconds_back = self._ticked - self._clock()
+        if seconds_back > clock.TOLERANCE:
+            _log.warning("the clock has gone back by %d s", seconds_back)
             self._rewound = False
             self._silence_checked = {}
             self._recent = {}
@@ -149,8 +150,8 @@ class Ticker:
                 await rewind(self._db, self._clock)
                 self._rewound = True
             async with self._db.read() as conn:
-                found = (await conn.execute(groups.WITH_REVISION)).all()
-            for row in found:
+                group_rows = (await conn.execute(groups.WITH_REVISION)).all()
+            for row in group_rows:
                 await self._tick_group(rows.load(Group, row), row.revision, since)
             await self._analyze()
             self._recent = {key: kept for key, kept in self._recent.items() if key in self._counted}
@@ -232,8 +233,8 @@ class Ticker:
             state.group = replace(state.group, alarms=())
         elif suspects != last_suspects or now >= due or versions.total() < rollouts.RECOUNTED_GROUP:
             async with self._db.read() as conn:
-                found = await alarms.confirmed(conn, state, suspects, now)
-            state.group = replace(state.group, alarms=found)
+                confirmed = await alarms.confirmed(conn, state, suspects, now)
+            state.group = replace(state.group, alarms=confirmed)
             due = now + (time.monotonic() - started) / _COUNTING_SHARE
         self._alarms_counted[group.app_id, group.id] = suspects, due
 
@@ -264,15 +265,19 @@ class Ticker:
     ) -> None:
         """Widen the counted rollouts in `state`, and check whether the current one has stalled."""
         state.steady_since = self.steady_since()
-        for group_count, found in counted:
-            rollout = state.rollout_of(found.rollout.version)
-            if rollout and widening.can_use(found, rollout):
-                state.put(widening.tick(state, rollout, group_count, found, now, since))
+        for group_count, rollout_snapshot in counted:
+            rollout = state.rollout_of(rollout_snapshot.rollout.version)
+            if rollout and widening.can_use(rollout_snapshot, rollout):
+                state.put(widening.tick(state, rollout, group_count, rollout_snapshot, now, since))
         if current := state.rollout:
-            own = (found for _, found in counted if found.rollout.id == current.id)
+            of_current = (
+                rollout_snapshot
+                for _, rollout_snapshot in counted
+                if rollout_snapshot.rollout.id == current.id
+            )
             group_count = machine_counts.of_group(current, counts)
-            found = next(own, Snapshot(current))
-            state.rollout = stalls.watch(state, current, group_count, found, now)
+            rollout_snapshot = next(of_current, Snapshot(current))
+            state.rollout = stalls.watch(state, current, group_count, rollout_snapshot, now)
 
     async def _snapshot(self, state: GroupState, rollout: Rollout) -> Snapshot:
         """Return a count of a rollout's machines, which may be reused from an earlier tick.
@@ -282,18 +287,19 @@ class Ticker:
         each of their counts is kept three times as long, and at least for `_EARLIER_INTERVAL`. A
         count is not reused once its rollout has entered another stage.
         """
-        known = self._recent.get(rollout.id)
+        recent = self._recent.get(rollout.id)
         now = self._clock()
         started = time.monotonic()
-        if not (known and now < known.due and widening.can_use(known.snapshot, rollout)):
+        if not (recent and now < recent.due and widening.can_use(recent.snapshot, rollout)):
             async with self._db.read() as conn:
-                found = await snapshot(conn, state, rollout, now)
-            pause = (time.monotonic() - started) / _COUNTING_SHARE
+                fresh = await snapshot(conn, state, rollout, now)
+            reuse_s = (time.monotonic() - started) / _COUNTING_SHARE
             if rollout is not state.rollout:
-                pause = max(pause * len(state.earlier), _EARLIER_INTERVAL)
-            known = self._recent[rollout.id] = _Recent(found, now + pause)
+                reuse_s = max(reuse_s * len(state.earlier), _EARLIER_INTERVAL)
+            recent = _Recent(fresh, now + reuse_s)
+            self._recent[rollout.id] = recent
         self._counted.add(rollout.id)
-        return known.snapshot
+        return recent.snapshot
 
     def _silent_since(self, group: Group) -> float | None:
         """Return a cutoff: an updating machine that was last seen before that time is silent.
@@ -324,7 +330,8 @@ class Ticker:
 
     async def _sample(self) -> None:
         now = self._clock()
-        if now // samples.STEP != self._sampled // samples.STEP:
+        is_new_step = now // samples.STEP != self._sampled // samples.STEP
+        if is_new_step:
             async with self._db.write() as conn:
                 await samples.take(conn, now)
             self._sampled = now

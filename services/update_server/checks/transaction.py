@@ -136,12 +136,13 @@ async def load_participants(
     for record in await participants.load(conn, locked[0].group.app_id, ids, {*current, *versions}):
         if group := by_id.get(record.group_id):
             key = record.version, record.machine_id
-            group.participants[key] = group.state.participants[key] = record
+            group.participants[key] = record
+            group.state.participants[key] = record
     for group in locked:
         others = [version for version in versions if not group.state.rollout_of(version)]
-        found = await rollouts.latest_of(conn, group.group, others)
-        group.earlier.update(found)
-        group.state.earlier.update(found)
+        latest = await rollouts.latest_of(conn, group.group, others)
+        group.earlier.update(latest)
+        group.state.earlier.update(latest)
 
 
 async def save_group(conn: AsyncConnection, locked: LockedGroup, now: float) -> None:
@@ -217,7 +218,9 @@ class Batch:
             MoreGroupsError: nothing was done. Try again in a new transaction, with those groups.
         """
         reports = [submission.report for submission in submissions]
-        await self._lock_groups({*more_groups, *((r.app_id, r.group_id) for r in reports)})
+        await self._lock_groups(
+            {*more_groups, *((report.app_id, report.group_id) for report in reports)}
+        )
         await self._lock_machines(reports)
         now = self._clock()
         results = [self._handle(submission, now) for submission in submissions]
@@ -227,8 +230,8 @@ class Batch:
         for locked in self._groups.values():
             if isinstance(locked, LockedGroup):
                 await save_group(self._conn, locked, now)
-        for problem, found in sorted(self._strays.items()):
-            await strays.note(self._conn, problem, found, now)
+        for problem, stray_reports in sorted(self._strays.items()):
+            await strays.note(self._conn, problem, stray_reports, now)
         return results
 
     async def _lock_groups(self, keys: Iterable[tuple[str, str]]) -> None:
@@ -242,8 +245,9 @@ class Batch:
                 locked.state.files = self._files
             elif applications is None:
                 applications = set(await self._conn.scalars(sa.select(schema.applications.c.id)))
-            known = key[0] in (applications or ())
-            refusal = Refusal.UNKNOWN_GROUP if known else Refusal.UNKNOWN_APPLICATION
+            app_id, _ = key
+            is_app_known = app_id in (applications or ())
+            refusal = Refusal.UNKNOWN_GROUP if is_app_known else Refusal.UNKNOWN_APPLICATION
             self._groups[key] = locked or refusal
 
     async def _lock_machines(self, reports: Sequence[Report]) -> None:
@@ -251,22 +255,22 @@ class Batch:
         locked = [group for group in self._groups.values() if isinstance(group, LockedGroup)]
         for app_id in sorted({group.group.app_id for group in locked}):
             app_reports = [report for report in reports if report.app_id == app_id]
-            found = await machines.lock(
+            by_id = await machines.lock(
                 self._conn, app_id, {report.machine_id for report in app_reports}
             )
-            self._stored.update({(app_id, machine.id): machine for machine in found.values()})
+            self._stored.update({(app_id, machine.id): machine for machine in by_id.values()})
             app_groups = [group for group in locked if group.group.app_id == app_id]
             await self._load_counts(
-                app_groups, [(found.get(report.machine_id), report) for report in app_reports]
+                app_groups, [(by_id.get(report.machine_id), report) for report in app_reports]
             )
-            sent = {
+            sent_events = {
                 (report.machine_id, event.event_id)
                 for report in app_reports
                 for event in report.events
                 if event.event_id
             }
-            stored = await machines.stored_events(self._conn, app_id, sent)
-            self._event_ids.update((app_id, *pair) for pair in stored)
+            stored_events = await machines.stored_events(self._conn, app_id, sent_events)
+            self._event_ids.update((app_id, *pair) for pair in stored_events)
 
     async def _load_counts(
         self, locked: Sequence[LockedGroup], requests: Sequence[tuple[MachineRecord | None, Report]]
@@ -288,28 +292,28 @@ class Batch:
         """
         group_ids = set()
         versions: set[str | None] = set()
-        for known, report in requests:
+        for machine, report in requests:
             versions.add(report.pin)
             versions.update(event.target for event in report.events)
-            if known:
-                group_ids.add(known.group_id)
-                versions.add(known.ordered_version)
+            if machine:
+                group_ids.add(machine.group_id)
+                versions.add(machine.ordered_version)
                 # If the request may end an update, the outcome counts in the granting group.
-                if lifecycle.may_have_outcome(known, report):
-                    group_ids.add(known.granted_by)
-                    versions.update((known.granted_for, known.target))
+                if lifecycle.may_have_outcome(machine, report):
+                    group_ids.add(machine.granted_by)
+                    versions.update((machine.granted_for, machine.target))
         running = {report.version for _, report in requests}
-        running.update(known.version for known, _ in requests if known)
+        running.update(machine.version for machine, _ in requests if machine)
         for group in locked:
             versions.update(*(fallbacks(group.state, version) for version in running))
-            for known, report in requests:
-                if known and known.version in group.group.earlier:
-                    versions.update((known.version, report.version))
+            for machine, report in requests:
+                if machine and machine.version in group.group.earlier:
+                    versions.update((machine.version, report.version))
         app_id = locked[0].group.app_id
         packages = locked[0].state.catalog.packages
         if missing := {(app_id, name) for name in group_ids} - self._groups.keys():
             raise MoreGroupsError(missing)
-        granted = {known.granted_for for known, _ in requests if known}
+        granted = {machine.granted_for for machine, _ in requests if machine}
         # Machines can send any text as a version. Only those that exist, or were granted, are
         # loaded.
         existing = {name for name in versions if name and (name in packages or name in granted)}
@@ -328,24 +332,28 @@ class Batch:
             return locked
         state = locked.state
         key = (report.app_id, report.machine_id)
-        known = self._machines.get(key) or self._stored.get(key)
+        machine = self._machines.get(key) or self._stored.get(key)
         # A request that names another group than before moves the machine. It needs the credential
         # of the old group too, or anyone who knows a machine's ID could take it out of that group.
-        old_group = self._state(report.app_id, known.group_id) if known else None
+        old_group = self._state(report.app_id, machine.group_id) if machine else None
         if not (_may_act(submission, state) and _may_act(submission, old_group)):
             return Refusal.NO_CREDENTIAL
         if not report.machine_id:
             return Refusal.NO_MACHINE_ID
-        if known is None and not self._admission.admit(report.address, now):
+        if machine is None and not self._admission.admit(report.address, now):
             return Refusal.TOO_MANY_NEW_MACHINES
         if report.events:
             new = tuple(event for event in report.events if self._is_new(key, event))
             report = replace(report, events=new)
         # `origin` is the group that granted the machine's update. The outcome counts there only if
         # the request has the credential that this group requires.
-        origin = self._state(key[0], known.granted_by) if known and known.granted_by else None
+        origin = (
+            self._state(report.app_id, machine.granted_by)
+            if machine and machine.granted_by
+            else None
+        )
         change = lifecycle.handle(
-            state, known, report, now, origin if _may_act(submission, origin) else None
+            state, machine, report, now, origin if _may_act(submission, origin) else None
         )
         self._machines[key] = change.machine
         self._changes.append(change)
@@ -353,7 +361,7 @@ class Batch:
         if change.clones:
             self._strays.setdefault(strays.Problem.SHARED_ID, []).append((report, change.clones))
         if change.decision is None:
-            return Answer(None, 0)
+            return Answer(decision=None, interval=0)
         return Answer(
             change.decision, poll_interval(state.group, change.machine, change.decision, now)
         )

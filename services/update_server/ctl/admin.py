@@ -168,21 +168,23 @@ def _find_slot(call: Call, holder: str) -> tuple[str, str]:
     """
     locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
     slots = [(lock["name"], client) for lock in locks for client in lock["holders"]]
-    found = [
+    matches = [
         (name, client["id"])
         for name, client in slots
         if holder in (client["id"], client["machine_id"])
     ]
     # If the ID has slots in several lock groups, and one is the default group, that slot is meant.
-    found = [(name, lock_id) for name, lock_id in found if name == _LOCK.default] or found
-    found = found or [(name, client["id"]) for name, client in slots if holder == client["alias"]]
-    if not found:
+    matches = [(name, lock_id) for name, lock_id in matches if name == _LOCK.default] or matches
+    matches = matches or [
+        (name, client["id"]) for name, client in slots if holder == client["alias"]
+    ]
+    if not matches:
         where = f" in the lock group {call['lock']}" if call["lock"] else ""
         raise StrakeError(f"{holder} holds no slot{where}", "see the holders with `lock list`")
-    if len(found) > 1:
+    if len(matches) > 1:
         hint = "name one by its ID and --lock, which `lock list` shows"
-        raise StrakeError(f"{holder} names the holders of {len(found)} slots", hint)
-    return found[0]
+        raise StrakeError(f"{holder} names the holders of {len(matches)} slots", hint)
+    return matches[0]
 
 
 def _set_slots(call: Call) -> None:

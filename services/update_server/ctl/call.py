@@ -91,16 +91,16 @@ class Call:
 
     def pages(self, route: str, limit: int | None, **query: object) -> list[Record]:
         """Return the first `limit` items of a list that has pages, or all of them for 0 or None."""
-        found: list[Record] = []
+        records: list[Record] = []
         while True:
-            size = min(_PAGE, limit - len(found)) if limit else _PAGE
-            page = self.client.get(route, **query, limit=size, offset=len(found))
-            found += page["items"]
-            if len(page["items"]) < size or len(found) in (limit, page["total"]):
+            size = min(_PAGE, limit - len(records)) if limit else _PAGE
+            page = self.client.get(route, **query, limit=size, offset=len(records))
+            records += page["items"]
+            if len(page["items"]) < size or len(records) in (limit, page["total"]):
                 break
-        if len(found) == limit and page["total"] > len(found):
+        if len(records) == limit and page["total"] > len(records):
             note(f"showing {limit} of {page['total']}; --limit 0 shows all")
-        return found
+        return records
 
     def export(self, name: str, **query: object) -> None:
         """Write an export to --output or to standard output. A failure leaves no partial file."""
@@ -122,9 +122,11 @@ class Call:
         elif lines:
             print(*lines, sep="\n")
 
-    def table(self, columns: Columns, found: Record | Sequence[Record]) -> None:
+    def table(self, columns: Columns, records: Record | Sequence[Record]) -> None:
         """Print one record, or a list of records."""
-        self.report(found, *table(columns, [found] if isinstance(found, Mapping) else found))
+        self.report(
+            records, *table(columns, [records] if isinstance(records, Mapping) else records)
+        )
 
 
 def note(line: str) -> None:
@@ -145,8 +147,9 @@ def text(value: object) -> str:
         return f"{value:.10g}"
     if isinstance(value, list | tuple):
         return ",".join(map(text, value))
-    shown = "" if value is None else json.dumps(value) if isinstance(value, dict) else str(value)
-    return printable(shown)
+    if isinstance(value, dict):
+        return printable(json.dumps(value))
+    return printable("" if value is None else str(value))
 
 
 def when(key: str) -> Callable[[Record], str]:

@@ -80,7 +80,10 @@ class Client:
         self, method: str, route: str, body: object = None, **query: object
     ) -> Iterator[bytes]:
         """Send a request below /api/v1/, and yield the response in chunks."""
-        expected, self._unchecked_user = self._unchecked_user, ""
+        # --user is checked before the first request. It is cleared first, because the check is a
+        # request too.
+        expected = self._unchecked_user
+        self._unchecked_user = ""
         if expected and (owner := self.get("whoami")["user"]) != expected:
             raise ApiError(
                 f"the token belongs to {owner}, not to {expected}",

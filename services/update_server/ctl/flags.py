@@ -80,8 +80,8 @@ def parse(
     rest = list(argv)
     variables = {name: text.strip() for name, text in environment.items()}
     try:
-        while (found := _subcommand(command, rest, commands)) is not None:
-            command = found
+        while (subcommand := _subcommand(command, rest, commands)) is not None:
+            command = subcommand
         takes_all = command.usage.endswith("...")
         dialect = Dialect(
             flags_end_after=1 if takes_all else 0, unknown_after=0 if command.standalone else None
@@ -90,7 +90,11 @@ def parse(
     except FlagError as error:
         raise UsageError(error.message, command=_help(command)) from None
     # A flag that is not given leaves the server's setting alone, also if it is a switch.
-    unset = [f.name for f in command.flags if f.default is None and f.name not in parsed.origins]
+    unset = [
+        flag.name
+        for flag in command.flags
+        if flag.default is None and flag.name not in parsed.origins
+    ]
     if command.handler and not (parsed.values["help"] or command.standalone):
         _check(command, parsed)
     return command, parsed.values | dict.fromkeys(unset), list(parsed.args)
@@ -99,15 +103,22 @@ def parse(
 def _subcommand(
     parent: Command, rest: list[str], commands: Mapping[str, Command]
 ) -> Command | None:
-    """Remove the name of a subcommand from `rest`, and return it. Its flags may precede it."""
+    """Remove a subcommand's name from `rest`, and return that command. Its flags may come first."""
     if not children(parent, commands):
         return None
-    below = (row for name, row in commands.items() if name.startswith(f"{parent.name} "))
-    known = (*(flag for row in below for flag in row.flags), *GLOBAL, *parent.flags)
-    index = flags.first_argument(rest, known)
+    descendants = (
+        command for name, command in commands.items() if name.startswith(f"{parent.name} ")
+    )
+    known_flags = (
+        *(flag for command in descendants for flag in command.flags),
+        *GLOBAL,
+        *parent.flags,
+    )
+    index = flags.first_argument(rest, known_flags)
     if index is None:
         return None
-    list(flags.scan(rest[:index], known))  # An unknown flag's value is not an unknown command.
+    # This raises for an unknown flag, whose value would otherwise pass for an unknown command.
+    list(flags.scan(rest[:index], known_flags))
     name = f"{parent.name} {rest[index]}".strip()
     if name in commands:
         del rest[index]
@@ -118,7 +129,7 @@ def _subcommand(
 
 def children(parent: Command, commands: Mapping[str, Command]) -> list[Command]:
     """Return the direct subcommands of a command."""
-    return [row for name, row in commands.items() if name.rpartition(" ")[0] == parent.name]
+    return [command for name, command in commands.items() if name.rpartition(" ")[0] == parent.name]
 
 
 def _help(command: Command) -> str:
@@ -133,21 +144,29 @@ def _check(command: Command, parsed: flags.Parsed) -> None:
         if extra in ("true", "false"):
             raise UsageError(f"unexpected argument {extra!r}", f"write --FLAG={extra}")
         raise UsageError(f"unexpected argument {extra!r}", command=_help(command))
-    missing = [*parsed.missing, *(name for name in names[len(arguments) :] if name[0] != "[")]
+    not_given = names[len(arguments) :]
+    missing = [*parsed.missing, *(name for name in not_given if not name.startswith("["))]
     if missing:
         raise UsageError(f"{command.name} requires {', '.join(missing)}", command=_help(command))
 
 
 def usage(command: Command, commands: Mapping[str, Command]) -> str:
     """Return the help of a command, or of the program for `ROOT`."""
-    below = children(command, commands)
+    subcommands = children(command, commands)
     name = f"{PROGRAM} {command.name}".strip()
     lines = [" ".join((name, "[OPTION]...", *command.usage.split()))] if command.handler else []
-    lines += [f"{name} COMMAND [OPTION]..."] if below else []
+    if subcommands:
+        lines.append(f"{name} COMMAND [OPTION]...")
     parts = {
         "NAME": [f"{name} - {command.summary}"],
         "USAGE": lines,
-        "COMMANDS": columns(((row.name.rpartition(" ")[2], row.summary) for row in below), _WIDTH),
+        "COMMANDS": columns(
+            (
+                (subcommand.name.rpartition(" ")[2], subcommand.summary)
+                for subcommand in subcommands
+            ),
+            _WIDTH,
+        ),
     }
     if command.name:
         text = sections(parts | {"OPTIONS": flag_lines(command.flags, _WIDTH)})

@@ -164,7 +164,7 @@ def _with_alias(call: Call, alias: str, **scope: str) -> list[Record]:
 def _show(call: Call) -> None:
     machine = _find(call)
     scope = {"app_id": machine["app_id"], "machine_id": machine["id"]}
-    events = call.pages("events", call["limit"], **scope)[::-1]
+    events = call.pages("events", call["limit"], **scope)[::-1]  # oldest first
     lines = (*fields(_FIELDS, machine), "", *table(_EVENT_COLUMNS, events))
     call.report({**machine, "events": events}, *lines)
     note_interval(machine)
@@ -219,11 +219,13 @@ def _fake(call: Call) -> None:
     # CoreOS's tool was written in Go, so Go's forms of flags are accepted too. `-verbose` and
     # `--verbose=true` both become `--verbose`, and `--verbose=false` is dropped.
     switch = r"^(?P<flag>--(?:verbose|force-update))=(?:true|(?P<off>false))$"
-    argv = (re.sub(r"^-(?=[a-z])", "--", word) for word in call.arguments)
-    argv = (
-        re.sub(switch, lambda found: "" if found["off"] else found["flag"], word) for word in argv
-    )
-    args = parser.parse_args(list(filter(None, argv)), argparse.Namespace(json=call["json"]))
+    argv = []
+    for word in call.arguments:
+        two_dashes = re.sub(r"^-(?=[a-z])", "--", word)
+        plain = re.sub(switch, lambda match: "" if match["off"] else match["flag"], two_dashes)
+        if plain:
+            argv.append(plain)
+    args = parser.parse_args(argv, argparse.Namespace(json=call["json"]))
     args.app_id = OS_APP_ID if args.app_id == "os" else args.app_id
     command.run(args, call.client.url, call.client.tls)
 

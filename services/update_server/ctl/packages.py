@@ -42,13 +42,13 @@ _CHUNK_BYTES = 1 << 20
 
 
 def _list(call: Call) -> None:
-    found = call.items(call.in_app("packages"))
+    packages = call.items(call.in_app("packages"))
     columns = _COLUMNS
-    if any(package["offers"] for package in found):
+    if any(package["offers"] for package in packages):
         columns = {**columns, "Signed For": _signed_for}
-    if any(len(_architectures(package)) > 1 for package in found):
+    if any(len(_architectures(package)) > 1 for package in packages):
         columns = {**columns, "Architectures": _architectures}
-    call.table(columns, found)
+    call.table(columns, packages)
 
 
 def _architectures(package: Record) -> list[str]:
@@ -85,9 +85,10 @@ def _create(call: Call) -> None:
 
 
 def _delete(call: Call) -> None:
-    found = call.items(call.in_app("packages"))
+    packages = call.items(call.in_app("packages"))
     call.client.send("DELETE", call.in_app("packages", call["version"]))
-    call.table(_COLUMNS, next((one for one in found if one["version"] == call["version"]), []))
+    deleted = (package for package in packages if package["version"] == call["version"])
+    call.table(_COLUMNS, next(deleted, []))
 
 
 def _measure(
@@ -104,10 +105,12 @@ def _measure(
             copy.write(chunk)
         if 0 < limit < size:
             break
-    return {"size": size} | {k: base64.b64encode(v.digest()).decode() for k, v in hashes.items()}
+    encoded = {name: base64.b64encode(digest.digest()).decode() for name, digest in hashes.items()}
+    return {"size": size} | encoded
 
 
 def _read_json(file: Path, keys: dict[str, str]) -> dict[str, Any]:
+    """Return the non-empty values of a JSON file. `keys` maps its keys to those of the API."""
     try:
         document = json.loads(textfile.read(file))
     except ValueError as error:
@@ -147,12 +150,12 @@ def _create_bulk(call: Call) -> None:
         created: Record = call.client.send("POST", path("apps", app_id, "packages"), new)
         return created
 
-    found = sorted(Path(call["dir"]).glob("*info.json"))
-    if not found:
+    info_files = sorted(Path(call["dir"]).glob("*info.json"))
+    if not info_files:
         raise StrakeError(
             f"there is no *info.json in {call['dir']}", "run `package download` first"
         )
-    _each(call, ((file.name, partial(create, file)) for file in found))
+    _each(call, ((file.name, partial(create, file)) for file in info_files))
     if call["base-url"]:
         note(f"serve the payloads in {call['dir']} at {call['base-url']}")
 
@@ -166,7 +169,7 @@ def _download(call: Call) -> None:
             "no package with a URL matches", "copy signed releases by mirroring their repository"
         )
     directory = Path(call["dir"])
-    _each(call, ((text(one["url"]), partial(_save, one, directory)) for one in chosen))
+    _each(call, ((text(package["url"]), partial(_save, package, directory)) for package in chosen))
 
 
 def _chosen(call: Call) -> Iterator[Record]:
@@ -175,8 +178,9 @@ def _chosen(call: Call) -> Iterator[Record]:
     lowest = call["min-version"]
     if lowest and not is_version(lowest):
         raise UsageError(f"--min-version {lowest!r} is not a version such as 1.2.3")
-    for app in [call["app-id"]] if call["app-id"] else [app["id"] for app in call.items("apps")]:
-        for package in call.items(path("apps", app, "packages")):
+    app_ids = [call["app-id"]] if call["app-id"] else [app["id"] for app in call.items("apps")]
+    for app_id in app_ids:
+        for package in call.items(path("apps", app_id, "packages")):
             too_old = lowest and version_key(package["version"]) < version_key(lowest)
             if package["url"] and call["version"] in (None, package["version"]) and not too_old:
                 yield package
@@ -191,7 +195,8 @@ def _save(package: Record, directory: Path) -> Record:
             Client(TIMEOUT_SECONDS).open(package["url"]) as response,
             files.atomic_writer(directory / _file_name(package["app_id"], package)) as file,
         ):
-            for name, value in _measure(response.chunks(), file, package["size"]).items():
+            measured = _measure(response.chunks(), copy=file, limit=package["size"])
+            for name, value in measured.items():
                 if package[name] and package[name] != value:
                     raise StrakeError(f"the file's {name} differs from the package's")
         info = {key: str(package[name]) for key, name in _INFO_KEYS.items() if package[name]}

@@ -10,9 +10,11 @@ from services.update_server.ctl.call import Call, Record, span, text
 from services.update_server.ctl.flags import CLEAR, UsageError, duration, or_none, percent
 
 _Stage = dict[str, Any]
+"""A stage of a plan, or some of its settings. A stage with `percent` 0 is that of the canaries."""
 
 
 def _stages(value: str) -> list[dict[str, float]]:
+    """Parse stages such as `1:30m,10,100`, each a percentage with an optional soak time."""
     parts = [word.partition(":") for word in words(value)]
     if not parts:
         raise ValueError("expected percentages such as 1,10,100")
@@ -69,23 +71,23 @@ def from_flags(
     if call["stages"] and call["duration"] is not None:
         raise UsageError("--stages and --duration exclude each other")
     group = None if new_group else call.client.get(call.in_group())
-    stored = group and _stored(group, inherited=inherited)
+    stored = _stored(group, inherited=inherited) if group else None
     if group and stored and not group["policy"]["plan"] and call["duration"] is not None:
         stored = {**stored, "canaries": []}  # A ramp replaces the last rollout's stages.
     plan: dict[str, Any] = {"stages": [], "ramp": None, **(stored or {}), **call.given(RULES)}
-    each = call.given(_EACH_STAGE)
+    stage_settings = call.given(_EACH_STAGE)
     if call["stages"]:
-        plan |= {"stages": _restaged(plan["stages"], call["stages"], each), "ramp": None}
+        plan |= {"stages": _restaged(plan["stages"], call["stages"], stage_settings), "ramp": None}
     elif call["duration"] is not None:
         plan |= {
             "stages": [],
             "ramp": {"frame": 60, **(plan["ramp"] or {}), "duration": call["duration"]},
         }
     else:
-        plan["stages"] = [stage | each for stage in plan["stages"]]
-    _place_canaries(call, plan, each)
-    if each and not plan["stages"]:
-        raise UsageError(f"--{next(iter(each)).replace('_', '-')} requires --stages")
+        plan["stages"] = [stage | stage_settings for stage in plan["stages"]]
+    _place_canaries(call, plan, stage_settings)
+    if stage_settings and not plan["stages"]:
+        raise UsageError(f"--{next(iter(stage_settings)).replace('_', '-')} requires --stages")
     if ramp := plan["ramp"]:
         frame = ramp["frame"] if call["frame-size"] is None else call["frame-size"]
         ramp["frame"] = min(frame, ramp["duration"])
@@ -101,17 +103,24 @@ def _stored(group: Record, *, inherited: bool) -> Record | None:
     return plan
 
 
-def _restaged(old: list[_Stage], new: list[_Stage], each: _Stage) -> list[_Stage]:
+def _restaged(old: list[_Stage], new: list[_Stage], stage_settings: _Stage) -> list[_Stage]:
     """Give each new stage the settings of the old stage in its position. Canaries stay first."""
-    canaries = [stage | each for stage in old[:1] if not stage["percent"] and new[0]["percent"]]
+    canaries: list[_Stage] = []
+    had_canary_stage = bool(old) and not old[0]["percent"]
+    if had_canary_stage and new[0]["percent"]:
+        canaries = [old[0] | stage_settings]
     old = old[len(canaries) :] or [{}]
-    # Nothing follows the last stage, so its soak and its confirmation say little.
-    earlier = old[:-1] or (canaries or old)
-    models = [earlier[min(index, len(earlier) - 1)] for index in range(len(new) - 1)] + old[-1:]
-    return canaries + [model | each | stage for model, stage in zip(models, new, strict=True)]
+    # Nothing follows the last stage, so its soak and its confirmation say little. If possible, it
+    # is therefore the model only for the new last stage. Extra stages repeat the one before it.
+    earlier = old[:-1] or canaries or old
+    models = [earlier[min(index, len(earlier) - 1)] for index in range(len(new) - 1)]
+    models.append(old[-1])
+    return canaries + [
+        model | stage_settings | stage for model, stage in zip(models, new, strict=True)
+    ]
 
 
-def _place_canaries(call: Call, plan: dict[str, Any], each: _Stage) -> None:
+def _place_canaries(call: Call, plan: dict[str, Any], stage_settings: _Stage) -> None:
     """Give the canaries a first stage of their own, or remove that stage with them."""
     given = call["canaries"]
     stages = plan["stages"]
@@ -122,7 +131,7 @@ def _place_canaries(call: Call, plan: dict[str, Any], each: _Stage) -> None:
     if given is None:
         return
     if not stages and plan["canaries"]:
-        stages = [each | {"percent": 100}]
+        stages = [stage_settings | {"percent": 100}]
     if not plan["canaries"]:
         plan["stages"] = [stage for stage in stages if stage["percent"]]
     elif stages[0]["percent"]:
@@ -148,4 +157,6 @@ def describe(plan: Record) -> str:
 def _stage(stage: Record) -> str:
     terms = [f"{text(stage['success_percent'])}% success", f"soak {span(stage['soak'])}"]
     size = f"{text(stage['percent'])}%" if stage["percent"] else "canaries"
-    return f"{size} ({', '.join(terms + ['confirm'] * stage['confirm'])})"
+    if stage["confirm"]:
+        terms.append("confirm")
+    return f"{size} ({', '.join(terms)})"

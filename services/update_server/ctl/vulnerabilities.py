@@ -58,26 +58,33 @@ def _read(call: Call, route: str, **query: object) -> Record:
         items += page["items"]
         if len(page["items"]) < size or len(items) in (limit, page["total"]):
             break
-    for each in page["notes"]:
-        note(each)
-    if page["total"] > len(items) == limit:
+    for line in page["notes"]:
+        note(line)
+    if len(items) == limit and page["total"] > len(items):
         note(f"showing {limit} of {page['total']}; --limit 0 shows all")
     return {**page, "items": items}
 
 
 def _list(call: Call) -> None:
-    found = _read(call, "vulnerabilities", **call.given((_GROUP, _MACHINE, _SEARCH)))
-    as_of = fields({"AsOf": when("as_of")}, found)
-    call.report(found, *table(_COLUMNS, found["items"]), *as_of)
+    response = _read(call, "vulnerabilities", **call.given((_GROUP, _MACHINE, _SEARCH)))
+    as_of = fields({"AsOf": when("as_of")}, response)
+    call.report(response, *table(_COLUMNS, response["items"]), *as_of)
 
 
 def _show(call: Call) -> None:
-    found = _read(call, path("vulnerabilities", *call.arguments), **call.given((_GROUP,)))
-    machines = table(_MACHINE_COLUMNS, found["items"])
-    none = ["no machine lacks the fix" if found["free"] else "the server knows no machine to judge"]
-    if found["free"] and found["notes"]:
-        none = ["all counted machines have the fix, but see the notes"]
-    call.report(found, *fields(_FIELDS, found), "", *(machines if found["total"] else none))
+    response = _read(call, path("vulnerabilities", *call.arguments), **call.given((_GROUP,)))
+    machines = table(_MACHINE_COLUMNS, response["items"])
+    without_machines = [
+        "no machine lacks the fix" if response["free"] else "the server knows no machine to judge"
+    ]
+    if response["free"] and response["notes"]:
+        without_machines = ["all counted machines have the fix, but see the notes"]
+    call.report(
+        response,
+        *fields(_FIELDS, response),
+        "",
+        *(machines if response["total"] else without_machines),
+    )
 
 
 COMMANDS = (

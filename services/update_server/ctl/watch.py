@@ -43,14 +43,17 @@ def _install(call: Call, app: AppRequest, check: UpdateCheck) -> tuple[AppReques
     variables = {"VERSION": check.version, "OLD_VERSION": app.version, "APP_ID": call["app-id"]}
     if check.urls and check.packages:
         variables["URL"] = f"{check.urls[0].rstrip('/')}/{check.packages[0].name}"
-    environment = os.environ | {f"UPDATE_SERVICE_{k}": v for k, v in variables.items()}
+    environment = os.environ | {
+        f"UPDATE_SERVICE_{name}": value for name, value in variables.items()
+    }
     program = call.arguments[0]
     try:
         status = subprocess.run(call.arguments, env=environment, check=False).returncode
     except OSError as error:
         raise StrakeError(f"cannot run {program}: {error.strerror}") from None
     if status:
-        note(message := f"{program} exited with status {status}")
+        message = f"{program} exited with status {status}"
+        note(message)
         return app, Event.of(EventKind.ERROR, check.version, error_code=1, message=message)
     done = Event.of(EventKind.COMPLETE, check.version, previous_version=app.version)
     return replace(app, version=check.version), done
