@@ -96,12 +96,13 @@ def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
         for sector_size in (gpt.SECTOR, 4096):
             try:
                 primary = gpt.TableCopy.read(read_at, sector=1, sector_size=sector_size)
+                partitions = primary.partitions.values()
             except gpt.GptError:
                 continue
             for type_, mounted_at in _PARTITIONS.items():
                 # A confext has its release file in /etc, so not in a /usr partition.
                 can_hold_file = kind is SYSEXT or not mounted_at
-                for partition in primary.partitions.values():
+                for partition in partitions:
                     if partition.type == type_ and can_hold_file:
                         return partition.offset, mounted_at
     return 0, ""  # no such partition: the image is taken as a bare file system
