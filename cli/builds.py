@@ -43,7 +43,8 @@ _NEEDS_KERNEL = re.compile(
     r"os/image:(strake|uki)|os/image/formats:.+|os/.+:(development|image|kernel)"
 )
 """The targets that need a compiled kernel, unless their brand lacks the lean flavor."""
-_KERNEL_CPU_MINUTES, _OTHER_MINUTES = 60, 5
+_KERNEL_CPU_MINUTES = 60
+_OTHER_MINUTES = 5
 """Estimates for a first build: the kernel, which all CPUs share, and everything else."""
 
 
@@ -87,9 +88,12 @@ def image_target(
 
 def check_target(address: str) -> None:
     """Check the brand that has this target, if any. Raises BrandError."""
-    found = re.match(r"(?://)?(os/brands/[^/:]+):", product_target(address))
-    if found and (repo_root() / found[1]).is_dir():
-        _check_brand(load_brand(repo_root() / found[1]))
+    match = re.match(r"(?://)?(os/brands/[^/:]+):", product_target(address))
+    if match is None:
+        return
+    directory = repo_root() / match[1]
+    if directory.is_dir():
+        _check_brand(load_brand(directory))
 
 
 def _check_brand(brand: Brand) -> None:

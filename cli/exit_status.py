@@ -53,12 +53,12 @@ def run_and_report(run: Callable[[], int], name: str) -> int:
         return 128 + error.signum
     except (KeyboardInterrupt, click.Abort):
         print("\ninterrupted; run the same command again to resume", file=sys.stderr)
-        return 130
+        return 128 + signal.SIGINT.value
     except StrakeError as error:
         print(with_product_paths(error.render()).replace("./strake", name), file=sys.stderr)
         return 1
     except BrokenPipeError:
-        return 141
+        return 128 + signal.SIGPIPE.value
     except OSError as error:
         print(_render_os_error(error), file=sys.stderr)
         return 1

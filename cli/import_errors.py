@@ -34,7 +34,11 @@ def report_damaged_packages() -> Iterator[None]:
 
 
 def _restart_with_all_packages(environment: Path) -> None:
-    """Run the command again, if the launcher has installed only the packages for a first boot."""
+    """Run the command again, if the launcher has installed only the packages for a first boot.
+
+    The launcher marks such an environment with the file `.few`, and a complete one with `.ok`. The
+    file `.wants-all` tells it to install the rest.
+    """
     markers = {name for name in (".few", ".wants-all", ".ok") if (environment / name).exists()}
     if markers != {".few"}:
         return

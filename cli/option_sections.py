@@ -21,16 +21,17 @@ class SectionedCommand(click.Command):
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write a list of options for each heading."""
-        options = {
+        by_flag = {
             option.opts[0]: record
             for option in self.get_params(ctx)
             if isinstance(option, click.Option) and (record := option.get_help_record(ctx))
         }
+        # Each section takes its options out of `by_flag`, which leaves the others.
         listed = {
-            heading: [options.pop(flag) for flag in flags]
+            heading: [by_flag.pop(flag) for flag in flags]
             for heading, flags in self.sections.items()
         }
-        for heading, records in {_OTHERS: list(options.values()), **listed}.items():
+        for heading, records in {_OTHERS: list(by_flag.values()), **listed}.items():
             if records:
                 with formatter.section(heading):
                     formatter.write_dl(records)

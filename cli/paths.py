@@ -48,7 +48,7 @@ def calling_product() -> Path | None:
     if given := os.environ.get("STRAKE_PRODUCT"):
         return Path(given)
     here = resolve_from_caller(Path())
-    return next((each for each in (here, *here.parents) if (each / PRODUCT_FILE).is_file()), None)
+    return next((path for path in (here, *here.parents) if (path / PRODUCT_FILE).is_file()), None)
 
 
 def assembled_product() -> Path | None:

@@ -61,10 +61,10 @@ class CommandRepository(Repository):
         if pruned := [pruning for done in publications for pruning in done.pruned]:
             log(_describe_pruning(pruned))
         written = {path for done in publications for path in done.written}
-        own = {path.relative_to(self.store.directory).as_posix() for path in written}
+        written_names = {path.relative_to(self.store.directory).as_posix() for path in written}
 
         def is_needed(name: str) -> bool:
-            return name in own or bool(needs and name.startswith(needs))
+            return name in written_names or bool(needs and name.startswith(needs))
 
         try:
             update_served_copies(self, is_needed=is_needed)
@@ -88,11 +88,11 @@ class CommandRepository(Repository):
         If the command has already failed, the user must see that first error. An error of the
         delivery is then only logged.
         """
-        failure = sys.exc_info()[1]
+        command_error = sys.exception()
         try:
             self.deliver(options)
         except StrakeError as error:
-            if not isinstance(failure, StrakeError | OSError):
+            if not isinstance(command_error, StrakeError | OSError):
                 raise
             log(error.render())
 
@@ -159,18 +159,21 @@ def update_served_copies(
     for address in copies.versions:
         try:
             send = partial(send_copy, store, checksum=checksum, is_needed=is_needed)
-            reports[address] = report = served.update(repository, address, send)
+            report = served.update(repository, address, send)
         except (StrakeError, OSError) as error:
             failures[address] = error
             continue
+        reports[address] = report
         log(f"updated {address}")
         if report.damaged:
             log(f"warning: {store.directory / report.damaged[0]} is damaged, and was not sent")
-    for address in (address for address, report in reports.items() if report.deferred):
+    for address, report in reports.items():
+        if not report.deferred:
+            continue
         try:
             served.update(repository, address, partial(send_copy, store))
         except (StrakeError, OSError) as error:
-            log(_describe_lack(address, reports[address].deferred, error))
+            log(_describe_lack(address, report.deferred, error))
     if failures:
         raise _behind(failures)
     return reports
@@ -186,7 +189,7 @@ def passing_on_statements(repository: Repository) -> Iterator[None]:
     try:
         yield
     finally:
-        if not isinstance(sys.exc_info()[1], KeyboardInterrupt):
+        if not isinstance(sys.exception(), KeyboardInterrupt):
             try:
                 update_served_copies(repository)
             except StrakeError as error:

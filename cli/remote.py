@@ -33,6 +33,7 @@ _OPTIONS = (
         "Let a step run this long on the worker.",
     ),
 )
+"""The flag, the environment variable, the metavar and the help text of each option."""
 _PROTOS = "tools/remote/*.proto"
 _DISPATCHER = "cli.remote_step"
 
@@ -50,17 +51,20 @@ def remote_options(function: _Command) -> _Command:
 
 
 def _export(context: click.Context, option: click.Parameter, value: str | None) -> None:
+    """Store an option in its environment variable until the command ends."""
     name = str(option.envvar)
     before = os.environ.get(name)
     if value is None or value == before:
         return
     os.environ[name] = value
+    # `check_options` reads which flags were given.
     context.meta[__name__] = {*context.meta.get(__name__, ()), option.opts[0]}
 
     @context.call_on_close
     def restore() -> None:
         os.environ.pop(name, None)
-        os.environ.update({} if before is None else {name: before})
+        if before is not None:
+            os.environ[name] = before
 
 
 def check_options(context: click.Context) -> None:
@@ -72,13 +76,14 @@ def check_options(context: click.Context) -> None:
 
 def configured() -> Endpoint | None:
     """Return the server that the user selected, if any. Raises RemoteError if it is malformed."""
-    url, ca_file, token_file, platform, timeout = (os.environ.get(row[1], "") for row in _OPTIONS)
+    values = (os.environ.get(variable, "") for _, variable, _, _ in _OPTIONS)
+    url, ca_file, token_file, platform, timeout = values
     if not url:
         return None
     return Endpoint(
         url,
-        ca_file and str(resolve_from_caller(Path(ca_file))),
-        token_file and str(resolve_from_caller(Path(token_file))),
+        str(resolve_from_caller(Path(ca_file))) if ca_file else "",
+        str(resolve_from_caller(Path(token_file))) if token_file else "",
         tuple(filter(None, map(str.strip, platform.split(",")))),
         step_timeout=parse_step_timeout(timeout),
     )

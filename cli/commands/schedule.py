@@ -58,7 +58,7 @@ def _render(template: Callable[[Task], str], place: str, task: Task) -> str:
                 f"the job would show the PIN in {option}; use pin-source=env:NAME"
             )
         if option in _VARIABLES and shown_location(value) != value:
-            argv.pop()
+            argv.pop()  # The option is left out with its value.
             required.append(_VARIABLES[option])
             click.echo(
                 f"note: the URL of {option} may have a secret, so the job does not contain it; "
@@ -125,6 +125,7 @@ def _github(task: Task) -> str:
     if task.required:
         command = f"{task.guard} && {command}"
     env = "".join(f"          {name}: ${{{{ secrets.{name} }}}}\n" for name in task.secrets)
+    env_section = f"        env:\n{env}" if env else ""
     return f"""\
 # .github/workflows/{task.name}.yml; it runs on the machine that has the repository.
 name: {task.purpose}
@@ -138,7 +139,7 @@ jobs:
     steps:
       - run: |
           {command}
-{"        env:" + chr(10) + env if env else ""}"""
+{env_section}"""
 
 
 _IN_FILE = "in ~/.config/{name}.env, as NAME='URL'"
@@ -154,4 +155,5 @@ TEMPLATES: Mapping[str, Callable[[Task], str]] = MappingProxyType(
 def _quote_for_systemd(word: str) -> str:
     """Quote an argument for ExecStart=, where `%` and `$` are special."""
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
-    return f'"{escaped}"' if escaped != word or not word or set(word) & set(" \t'\"") else word
+    needs_quotes = escaped != word or not word or any(char in word for char in " \t'\"")
+    return f'"{escaped}"' if needs_quotes else word

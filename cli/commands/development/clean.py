@@ -30,7 +30,8 @@ def clean(everything: bool, dry_run: bool, as_json: bool) -> None:
         with spinner("looking for build results"):
             plan = cleanup.plan(root, cache, everything=everything)
         for path in plan.disposable:
-            size = sizes[str(path)] = cleanup.disk_usage(path)
+            size = cleanup.disk_usage(path)
+            sizes[str(path)] = size
             if not as_json:
                 click.echo(f"{format_size(size):>8}  {path}")
             if not dry_run:

@@ -29,9 +29,10 @@ def doctor(as_json: bool) -> None:
     tests need.
     """
     dirs = BuildDirs(repo_root(), cache_dir(), store_dir())
-    found = {}
+    findings = {}
     for subject, check in CHECKS.items():
-        finding = found[subject] = check(dirs)
+        finding = check(dirs)
+        findings[subject] = finding
         if as_json:
             continue
         line = table_row((finding.state, subject, finding.detail), (7, 16), gap=1)
@@ -42,7 +43,8 @@ def doctor(as_json: bool) -> None:
     if as_json:
         document = {
             subject: {"state": finding.state, "said": finding.detail, "hint": finding.hint}
-            for subject, finding in found.items()
+            for subject, finding in findings.items()
         }
         click.echo(json.dumps(document))
-    sys.exit(any(finding.state is State.MISSING for finding in found.values()))
+    is_missing = any(finding.state is State.MISSING for finding in findings.values())
+    sys.exit(1 if is_missing else 0)

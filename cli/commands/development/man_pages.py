@@ -29,10 +29,10 @@ def man_pages(directory: Path | None) -> None:
     """
     man1 = (directory or Path.home() / ".local/share/man") / "man1"
     man1.mkdir(parents=True, exist_ok=True)
-    found = dict(pages(strake, "strake"))
-    for name, text in found.items():
+    by_name = dict(pages(strake, "strake"))
+    for name, text in by_name.items():
         write(man1 / f"{name}.1", text.encode())
-    click.echo(f"wrote {len(found)} pages to {man1}; start with: man strake")
+    click.echo(f"wrote {len(by_name)} pages to {man1}; start with: man strake")
 
 
 def pages(
@@ -40,22 +40,29 @@ def pages(
 ) -> Iterator[tuple[str, str]]:
     """Yield the name and troff source of the pages of a command and all its subcommands."""
     context = click.Context(command, parent, info_name=command.name if parent else name)
-    subcommands = [
-        (each, found)
-        for each in (command.list_commands(context) if isinstance(command, click.Group) else ())
-        if (found := command.get_command(context, each))  # type: ignore[attr-defined]
-    ]
-    yield name, "".join(_page(command, context, name, [each for each, _ in subcommands]))
-    for each, found in subcommands:
+    subcommands = _subcommands(command, context)
+    yield name, "".join(_page(command, context, name, list(subcommands)))
+    for word, subcommand in subcommands.items():
         # Programs under `run` print their own help, so they get no page.
-        if found.add_help_option:
-            yield from pages(found, f"{name}-{each}", context)
+        if subcommand.add_help_option:
+            yield from pages(subcommand, f"{name}-{word}", context)
+
+
+def _subcommands(command: click.Command, context: click.Context) -> dict[str, click.Command]:
+    if not isinstance(command, click.Group):
+        return {}
+    return {
+        word: subcommand
+        for word in command.list_commands(context)
+        if (subcommand := command.get_command(context, word))
+    }
 
 
 def _page(
     command: click.Command, context: click.Context, name: str, subcommands: list[str]
 ) -> Iterator[str]:
-    summary = COMMANDS[name[7:]].summary if name[7:] in COMMANDS else command.get_short_help_str(99)
+    entry = COMMANDS.get(name[len("strake-") :])
+    summary = entry.summary if entry else command.get_short_help_str(limit=99)
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
     yield f".TH {_escape(name.upper())} 1\n.SH NAME\n{_escape(name)} \\- {_escape(summary)}\n"
     yield f".SH SYNOPSIS\n{_escape_lines(usage)}.SH DESCRIPTION\n"
@@ -64,7 +71,9 @@ def _page(
         # click's \b marker means that the paragraph keeps its line breaks.
         yield f".PP\n.nf\n{text}.fi\n" if "\b" in paragraph else f".PP\n{text}"
     yield ".SH OPTIONS\n"
-    records = filter(None, (each.get_help_record(context) for each in command.get_params(context)))
+    records = filter(
+        None, (param.get_help_record(context) for param in command.get_params(context))
+    )
     # Arguments without a help text appear only in the synopsis.
     yield from (
         f".TP\n.B {_escape(option)}\n{_escape_lines(description)}"
@@ -72,7 +81,7 @@ def _page(
         if description
     )
     if subcommands:
-        names = ",\n".join(f"{_escape(f'{name}-{each}')}(1)" for each in subcommands)
+        names = ",\n".join(_escape(f"{name}-{word}") + "(1)" for word in subcommands)
         yield f".SH SEE ALSO\n{names}\n"
 
 

@@ -103,8 +103,8 @@ def _run(
     results = [steps.format()]
     counts = Counts()
     with ThreadPoolExecutor(1) as pool:
-        linters = map(pool.submit, (steps.lint_python, steps.lint_scripts, steps.check_types))
-        running = list(linters)
+        linters = (steps.lint_python, steps.lint_scripts, steps.check_types)
+        running = [pool.submit(linter) for linter in linters]
         for flavor in change.outdated_inventories():
             with spinner(f"building the {flavor} flavor's root file system, for its inventory"):
                 results.append(steps.generate("config", "inventory", "--flavor", flavor))
@@ -118,7 +118,7 @@ def _run(
             tested, counts = steps.test(plan.files, with_pants=with_pants)
             results.append(tested)
         with spinner("waiting for the linters"):
-            return [*results, *(linter.result() for linter in running)], counts
+            return [*results, *(future.result() for future in running)], counts
 
 
 def _report(results: list[StepResult], counts: Counts, seconds: float) -> int:

@@ -57,15 +57,17 @@ def add_channel(
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
         entry = add_to_keyring(directory, channel, secret, uri)
         click.echo(f"added the key {entry.name}, {entry.uri}, which signs {channel}")
-    elif passphrase or (uri and uri not in (each.uri for each in keyring.keys_for(channel))):
+    elif passphrase or (uri and uri not in (key.uri for key in keyring.keys_for(channel))):
         raise KeysError(
             f"{channel} already has a key",
             "to replace it, edit keyring.toml and rotate the keys",
             command="./strake keys rotate",
         )
     drafts = KeyDirectory(directory, prompt_secret).draft(now())
-    signatures = (each for draft in drafts for each in draft.signatures if not each.complete)
-    if holder := next((name for each in signatures for name in each.unsigned), None):
+    signatures = (signature for draft in drafts for signature in draft.signatures)
+    incomplete = (signature for signature in signatures if not signature.complete)
+    awaited_keys = (name for signature in incomplete for name in signature.unsigned)
+    if holder := next(awaited_keys, None):
         suggest("next, sign the new metadata", command=f"./strake keys sign --key {holder}")
         suggest("then commit the key directory, and publish it", command="./strake refresh")
     else:

@@ -28,12 +28,12 @@ async def load(conn: AsyncConnection, app_id: str) -> Catalog:
     row = (await conn.execute(sa.select(applications).where(applications.c.id == app_id))).first()
     if row is None:
         raise NotFoundError(f"there is no application {app_id}")
-    found = await conn.execute(sa.select(packages).where(packages.c.app_id == app_id))
-    named = await conn.execute(sa.select(channels).where(channels.c.app_id == app_id))
+    package_rows = await conn.execute(sa.select(packages).where(packages.c.app_id == app_id))
+    channel_rows = await conn.execute(sa.select(channels).where(channels.c.app_id == app_id))
     return Catalog(
         rows.load(Application, row),
-        {each.version: rows.load(Package, each) for each in found},
-        {each.name: rows.load(Channel, each) for each in named},
+        {package.version: rows.load(Package, package) for package in package_rows},
+        {channel.name: rows.load(Channel, channel) for channel in channel_rows},
     )
 
 
@@ -45,7 +45,10 @@ class Catalogs:
 
     async def get(self, conn: AsyncConnection, app_id: str, revision: str) -> Catalog:
         """Return a catalog that is at least as new as `revision`."""
-        loaded = self._loaded.get(app_id)
-        if loaded is None or loaded[0] != revision:
-            loaded = self._loaded[app_id] = revision, await load(conn, app_id)
-        return loaded[1]
+        if app_id in self._loaded:
+            loaded_revision, catalog = self._loaded[app_id]
+            if loaded_revision == revision:
+                return catalog
+        catalog = await load(conn, app_id)
+        self._loaded[app_id] = revision, catalog
+        return catalog

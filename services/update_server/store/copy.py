@@ -30,31 +30,41 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
     Raises:
         ConflictError: the target does not have all rows afterwards.
     """
-    found = sa.MetaData()
-    await target.run_sync(found.reflect, only=lambda name, _: name in schema.metadata.tables)
-    for table in reversed(found.sorted_tables):
+    target_schema = sa.MetaData()
+    await target.run_sync(
+        target_schema.reflect, only=lambda name, _: name in schema.metadata.tables
+    )
+    for table in reversed(target_schema.sorted_tables):
         await target.execute(table.delete())
     total = 0
     async with source.read() as conn:
+        # One transaction reads all tables, so that their rows are of the same moment.
         if conn.dialect.name == "sqlite":
             await conn.exec_driver_sql("BEGIN")
         else:
             await conn.execution_options(isolation_level="REPEATABLE READ")
-        for reflected in found.sorted_tables:
-            known = schema.metadata.tables[reflected.name]
-            columns = (sa.column(name, known.c[name].type) for name in reflected.c.keys())  # noqa: SIM118
-            portable = sa.table(known.name, *columns)
+        for reflected in target_schema.sorted_tables:
+            # The target says which columns there are. `schema` has their types for both databases.
+            declared = schema.metadata.tables[reflected.name]
+            columns = (sa.column(name, declared.c[name].type) for name in reflected.c.keys())  # noqa: SIM118
+            portable = sa.table(declared.name, *columns)
             if count := await _copy_table(conn, target, portable):
-                say(f"copied {count} {'row' if count == 1 else 'rows'} of {known.name}")
+                say(f"copied {count} {'row' if count == 1 else 'rows'} of {declared.name}")
             total += count
-            if target.dialect.name == "postgresql" and known.autoincrement_column is not None:
-                sequence = sa.func.pg_get_serial_sequence(known.name, "id")
-                following = sa.func.coalesce(sa.func.max(portable.c.id), 0) + 1
-                await target.execute(sa.select(sa.func.setval(sequence, following, False)))
+            if target.dialect.name == "postgresql" and declared.autoincrement_column is not None:
+                next_id = sa.func.coalesce(sa.func.max(portable.c.id), 0) + 1
+                await _set_next_id(target, declared, next_id)
     if target.dialect.name == "postgresql":
-        sequence = sa.func.pg_get_serial_sequence(schema.audit.name, "id")
-        await target.execute(sa.select(sa.func.setval(sequence, audit.NEXT_ID, False)))
+        await _set_next_id(target, schema.audit, audit.NEXT_ID)
     return total
+
+
+async def _set_next_id(
+    conn: AsyncConnection, table: sa.Table, next_id: sa.ColumnElement[int]
+) -> None:
+    """Make PostgreSQL's sequence for a table's IDs return the SQL expression `next_id` next."""
+    sequence = sa.func.pg_get_serial_sequence(table.name, "id")
+    await conn.execute(sa.select(sa.func.setval(sequence, next_id, False)))
 
 
 async def _copy_table(
@@ -62,7 +72,7 @@ async def _copy_table(
 ) -> int:
     query = sa.select(table)
     count = 0
-    if "parent_id" in table.c:  # A session refers to its token.
+    if "parent_id" in table.c:  # A session refers to its token, which must be inserted first.
         query = query.order_by(table.c.parent_id.is_not(None))
     async with source.stream(query) as result:
         async for rows in result.mappings().partitions(_CHUNK):

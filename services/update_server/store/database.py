@@ -23,6 +23,7 @@ from services.update_server.store.migrations import upgrade
 FILE_NAME = "server.db"
 
 _READ_ONLY = "25006"
+"""The SQLSTATE of a write in a read-only transaction."""
 _TRANSIENT_CLASSES = ("08", "25", "28", "3D", "40", "53", "55", "57", "58")
 """The SQLSTATE classes that report the state of the server, and no fault in a statement."""
 
@@ -49,7 +50,8 @@ class Database:
             ServerError: the database cannot be used.
         """
         if isinstance(location, Path):
-            # A log that is left over from a crash may belong to another file.
+            # A log that is left over from a crash may belong to another file, so the database is
+            # then verified thoroughly.
             crashed = Path(f"{location}-wal").exists()
             database = cls(_sqlite(location), str(location))
         else:
@@ -60,10 +62,10 @@ class Database:
             database = cls(engine, address.name)
         try:
             async with database.read() as conn:
-                if isinstance(location, Path) and (
-                    fault := await conn.run_sync(_verify, thorough=crashed)
-                ):
-                    raise _damaged(database.name, fault)
+                if isinstance(location, Path):
+                    fault = await conn.run_sync(_verify, thorough=crashed)
+                    if fault:
+                        raise _damaged(database.name, fault)
             if revision:
                 async with database.write() as conn:
                     await conn.run_sync(upgrade, revision)
@@ -105,8 +107,9 @@ class Database:
         try:
             yield
         except Exception as error:
-            code = getattr(getattr(error, "orig", None), "sqlite_errorcode", 0)
-            if code & 0xFF == sqlite3.SQLITE_CORRUPT:
+            extended_code = getattr(getattr(error, "orig", None), "sqlite_errorcode", 0)
+            primary_code = extended_code & 0xFF
+            if primary_code == sqlite3.SQLITE_CORRUPT:
                 raise _damaged(self.name, _cause(error)) from error
             if not _is_transient(error):
                 raise
@@ -192,4 +195,5 @@ def _cause(error: BaseException) -> str:
     if isinstance(cause.__cause__ or cause, asyncpg.TargetServerAttributeNotMatched):
         return "the server accepts no writes, or does not match target_session_attrs"
     text = getattr(cause, "strerror", None) or str(cause) or type(cause).__name__
+    # Drop a prefix that names the error's class, as in "<class 'asyncpg.PostgresError'>: text".
     return text.splitlines()[0].rpartition("'>: ")[2]

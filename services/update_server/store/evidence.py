@@ -69,11 +69,11 @@ async def snapshot(
         rows = present.where(_in_group(rollout)).union_all(departed).subquery()
     else:
         rows = recorded.where(_record.failure > "").subquery()
-    found = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
-    names = await unmatched(conn, rollout) if is_complete else ()
-    count = [machine_counts.MachineCount._make(row) for row in found]
+    grouped = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
+    unmatched_canaries = await unmatched(conn, rollout) if is_complete else ()
+    by_facts = [machine_counts.MachineCount._make(row) for row in grouped]
     waits = await _reboot_waits(conn, rollout, counts, now)
-    return machine_counts.Snapshot(rollout, count, names, is_complete, waits)
+    return machine_counts.Snapshot(rollout, by_facts, unmatched_canaries, is_complete, waits)
 
 
 async def _reboot_waits(
@@ -106,9 +106,10 @@ async def unmatched(conn: AsyncConnection, rollout: Rollout) -> tuple[str, ...]:
     """Return the entries of the canaries that match no machine of the group."""
     if not (entries := rollout.plan.canaries):
         return ()
-    known = sa.exists().where(_in_group(rollout))
-    found = await conn.execute(sa.select(*(known.where(canaries.matches(e)) for e in entries)))
-    return tuple(entry for entry, matches in zip(entries, found.one(), strict=True) if not matches)
+    any_machine = sa.exists().where(_in_group(rollout))
+    tests = (any_machine.where(canaries.matches(entry)) for entry in entries)
+    answers = (await conn.execute(sa.select(*tests))).one()
+    return tuple(entry for entry, matches in zip(entries, answers, strict=True) if not matches)
 
 
 async def awaited(
@@ -124,13 +125,13 @@ async def awaited(
     needs_version = _machine.version.in_(older) & _machine.reason.not_in(machine_counts.EXEMPT)
     overdue = _machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
     has_vanished = _has_updated(rollout, counts) & overdue
-    if rollout.stuck or any(own.hold for own in rollout.by_variant.values()):
+    if rollout.stuck or any(stage.hold for stage in rollout.by_variant.values()):
         kinds = _blocking_kinds(rollout, needs_version, overdue, has_vanished)
     else:
         kinds = _pending_kinds(conn, rollout, needs_version, has_vanished)
-    order = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
+    granted_first = (sa.case((_granted(rollout), 0), else_=1), _machine.alias, _machine.id)
     for kind in (*kinds, needs_version & overdue):
-        if found := await machines.find(conn, _in_group(rollout) & kind, order, most):
+        if found := await machines.find(conn, _in_group(rollout) & kind, granted_first, most):
             return found
     return []
 
@@ -170,7 +171,7 @@ def _pending_kinds(
         has_place &= _in_share(conn, rollout, _counted_as(_machine.variant))
     is_present = _machine.state != State.GONE.value
     kinds: list[_Condition] = [needs_version & (_granted(rollout) | has_place) & is_present]
-    if any(found.updated > found.proofs for found in rollout.evidence.values()):
+    if any(counts.updated > counts.proofs for counts in rollout.evidence.values()):
         kinds.append(has_vanished)
     return kinds
 
@@ -182,7 +183,7 @@ def _facts(
     counts: Sequence[machine_counts.StateCount],
     now: float,
 ) -> list[sa.ColumnElement[Any]]:
-    """Return the fields of an `MachineCount` for a machine and its record.
+    """Return the fields of a `MachineCount` for a machine and its record.
 
     They come from an outer join. A machine that was never granted the version has no record, and a
     deleted machine has only its record.
@@ -192,7 +193,7 @@ def _facts(
         """Return a column that is true if all conditions are, and false in place of NULL."""
         return sa.func.coalesce(sa.and_(*conditions), sa.false(), type_=sa.Boolean).label(name)
 
-    def longest(seconds: Any, steps: Sequence[float], default: float) -> sa.ColumnElement[Any]:
+    def rounded(seconds: Any, steps: Sequence[float], default: float) -> sa.ColumnElement[Any]:
         """Round `seconds` down to one of the ascending `steps`, or else return `default`."""
         cases = ((seconds >= step, float(step)) for step in reversed(steps))
         return sa.cast(sa.case(*cases, else_=float(default)), sa.Double)
@@ -221,11 +222,11 @@ def _facts(
         flag("forgiven", ~is_of_this_round | is_deleted),
         flag("granted", _granted(rollout)),
         flag("installed", _machine.installed_in.is_not(None)),
-        longest(soaked_for, machine_counts.soaks(rollout), -1).label("soaked_for"),
+        rounded(soaked_for, machine_counts.soaks(rollout), default=-1).label("soaked_for"),
         flag(
             "overdue", _machine.last_seen < machine_counts.overdue_before(state.group.policy, now)
         ),
-        longest(now - _record.changed_at, machine_counts.AGES, 0).label("age"),
+        rounded(now - _record.changed_at, machine_counts.AGES, default=0).label("age"),
         sa.case((_machine.id.in_(testers), _machine.id), else_="").label("barrier_tester"),
     ]
 
@@ -265,7 +266,7 @@ def _in_share(
     # For a hotfix, `cohort` is the release whose rollout it continues, in the same order.
     rank_hash = sha256(conn, _machine.id + f" {rollout.cohort or rollout.version}")
 
-    def ranked(name: str) -> _Condition:
+    def in_share_of(name: str) -> _Condition:
         bound = shares.bound(stages.of_variant(rollout, name).percent)
         if bound >= shares.PLACES:
             return sa.true()
@@ -273,6 +274,7 @@ def _in_share(
 
     # `cleared` lists the variants that have left their first stage.
     known = sorted({*rollout.by_variant, *(rollout.cleared or ())})
-    own = (sa.and_(variant == name, ranked(name)) for name in known)
+    of_known = (sa.and_(variant == name, in_share_of(name)) for name in known)
     # All variants that the rollout does not know yet have the same share, which "" stands for.
-    return sa.or_(sa.and_(variant.not_in(known), ranked("")), *own, canaries.is_canary(rollout))
+    of_others = sa.and_(variant.not_in(known), in_share_of(""))
+    return sa.or_(of_others, *of_known, canaries.is_canary(rollout))

@@ -1,4 +1,8 @@
-"""The lock on a group, and the counts that its limits need."""
+"""The lock on a group, and the counts that its limits need.
+
+The table `grants` has a group's running totals of downloads and reboots, each row with its time.
+What the group has used within a period is the newest totals less those at the period's start.
+"""
 
 from __future__ import annotations
 
@@ -56,15 +60,20 @@ _TOTALS = Prepared(
 async def try_lock(conn: AsyncConnection, app_id: str, group_id: str) -> tuple[Group, str] | None:
     """Lock a group until the transaction ends, and return it with its catalog's revision."""
     found = await _LOCK.rows(conn, app=app_id, group=group_id)
-    return (rows.from_values(Group, _COLUMNS, found[0]), found[0][-1]) if found else None
+    if not found:
+        return None
+    row = found[0]
+    revision = row[-1]
+    return rows.from_values(Group, _COLUMNS, row), revision
 
 
 async def lock(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
     """Lock a group until the transaction ends, and return it. Raises NotFoundError."""
-    found = await try_lock(conn, app_id, group_id)
-    if found is None:
+    locked = await try_lock(conn, app_id, group_id)
+    if locked is None:
         raise NotFoundError(f"there is no group {group_id}")
-    return found[0]
+    group, _revision = locked
+    return group
 
 
 async def get(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
@@ -85,10 +94,10 @@ async def usage(conn: AsyncConnection, group: Group, now: float) -> Usage:
             busy[zone] += machines
     if not policy.max_per_period:
         return Usage(busy)
-    time, downloads, reboots = await _totals(conn, group, math.inf)
+    time, downloads, reboots = await _totals(conn, group, at=math.inf)
     if time > now + clock.TOLERANCE:
         await rewind_grants(conn, group, now)
-    _, old_downloads, old_reboots = await _totals(conn, group, now - policy.period)
+    _, old_downloads, old_reboots = await _totals(conn, group, at=now - policy.period)
     return Usage(busy, downloads - old_downloads, reboots - old_reboots)
 
 
@@ -96,7 +105,7 @@ async def add_grants(
     conn: AsyncConnection, group: Group, downloads: int, reboots: int, now: float
 ) -> None:
     """Add to the running totals of a locked group."""
-    time, total_downloads, total_reboots = await _totals(conn, group, math.inf)
+    time, total_downloads, total_reboots = await _totals(conn, group, at=math.inf)
     totals = {"downloads": total_downloads + downloads, "reboots": total_reboots + reboots}
     # The totals must grow with the time, even if another replica's clock is ahead.
     await conn.execute(
@@ -108,7 +117,7 @@ async def add_grants(
 
 async def rewind_grants(conn: AsyncConnection, group: Group, now: float) -> None:
     """Move the grants that a locked group has in the future to the present."""
-    time, downloads, reboots = await _totals(conn, group, math.inf)
+    time, downloads, reboots = await _totals(conn, group, at=math.inf)
     if time <= now + clock.TOLERANCE:
         return
     _log.warning(

@@ -85,17 +85,19 @@ async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
     - It is a `member` that has failed, and has not succeeded since.
     """
     columns = _table.c
-    known = schema.machines.c
-    latest = schema.rollouts.c
-    has_machine = sa.exists().where(known.app_id == columns.app_id, known.id == columns.machine_id)
+    machine = schema.machines.c
+    rollout = schema.rollouts.c
+    has_machine = sa.exists().where(
+        machine.app_id == columns.app_id, machine.id == columns.machine_id
+    )
     is_current = sa.exists().where(
-        latest.id.in_(sa.select(schema.groups.c.rollout_id)),
-        latest.app_id == columns.app_id,
-        latest.group_id == columns.group_id,
-        latest.version == columns.version,
+        rollout.id.in_(sa.select(schema.groups.c.rollout_id)),
+        rollout.app_id == columns.app_id,
+        rollout.group_id == columns.group_id,
+        rollout.version == columns.version,
     )
     holds_back = columns.member & ~columns.succeeded & (columns.failure != "")
-    holds_back |= columns.member & is_current.where(latest.percent < 100)
+    holds_back |= columns.member & is_current.where(rollout.percent < 100)
     old = sa.select(*_table.primary_key).where(
         columns.changed_at < before, ~holds_back, ~(has_machine & is_current)
     )

@@ -64,9 +64,11 @@ class Address:
         conn = await asyncpg.connect(
             self.url, timeout=self.timeout or None, command_timeout=120, ssl=self.tls
         )
-        link = conn._transport.get_extra_info("socket")  # asyncpg has no setting for these.
-        for option in self.socket_options if link.family != socket.AF_UNIX else ():
-            link.setsockopt(*option)
+        # asyncpg has no setting for the socket's options.
+        link = conn._transport.get_extra_info("socket")
+        if link.family != socket.AF_UNIX:
+            for option in self.socket_options:
+                link.setsockopt(*option)
         # A replica that hangs or loses its network must not keep a group locked.
         await conn.execute("SET idle_in_transaction_session_timeout = '30s'; SET jit = off")
         if await conn.fetchval("SHOW synchronous_commit") == "off":
@@ -82,7 +84,8 @@ def parse(url: str) -> Address:
             "leave out --database to use SQLite in the data directory",
         )
     match = _URL.fullmatch(url)
-    pairs = [each.partition("=") for each in ((match and match["query"]) or "").split("&") if each]
+    query_text = (match["query"] or "") if match else ""
+    pairs = [pair.partition("=") for pair in query_text.split("&") if pair]
     if not (
         match
         and all(_HOST.fullmatch(host) for host in match["hosts"].split(","))
@@ -114,6 +117,7 @@ def parse(url: str) -> Address:
 
 
 def _refuse_unsupported(query: dict[str, str]) -> None:
+    """Remove the harmless parameters from `query`. Raise InvalidError for an unsupported one."""
     for key in list(query):
         if key in _HARMLESS and query.pop(key) not in _HARMLESS[key]:
             raise InvalidError(
@@ -125,6 +129,7 @@ def _refuse_unsupported(query: dict[str, str]) -> None:
 
 
 def _number(query: dict[str, str], key: str, default: int) -> int:
+    """Remove a parameter from `query`, and return its value as a number."""
     text = query.pop(key, str(default))
     if not re.fullmatch(r"\d{1,9}", text, re.ASCII):
         raise InvalidError(f"the database URL's parameter {key} must be a whole number")
@@ -132,23 +137,30 @@ def _number(query: dict[str, str], key: str, default: int) -> int:
 
 
 def _by_address(hosts: str, query: dict[str, str]) -> str:
-    """Return the URL's hosts, with the addresses of `hostaddr` in place of their names."""
-    named = query.pop("host", "") or hosts
-    if named and (query.get("sslmode") == "verify-full" or query.get("sslrootcert") == "system"):
+    """Return the URL's hosts, with the addresses of `hostaddr` in place of their names.
+
+    `db:5433` with `hostaddr=10.0.0.1,::1` gives `10.0.0.1:5433,[::1]:5433`.
+    """
+    host_names = query.pop("host", "") or hosts
+    if host_names and (
+        query.get("sslmode") == "verify-full" or query.get("sslrootcert") == "system"
+    ):
         raise InvalidError(
             "the database URL's parameter hostaddr is not supported with sslmode=verify-full",
             "remove it, and put the address into /etc/hosts",
         )
-    addresses = [f"[{each}]" if ":" in each else each for each in query.pop("hostaddr").split(",")]
-    ports = [found[2] or "" for each in hosts.split(",") if (found := _HOST.fullmatch(each))]
-    default = f":{query['port']}" if query.get("port", "").isdecimal() else ""
+    addresses = [f"[{ip}]" if ":" in ip else ip for ip in query.pop("hostaddr").split(",")]
+    # A port includes its colon. Addresses beyond the last host get that host's port.
+    ports = [match[2] or "" for match in map(_HOST.fullmatch, hosts.split(",")) if match]
+    default_port = f":{query['port']}" if query.get("port", "").isdecimal() else ""
     return ",".join(
-        each + (ports[min(index, len(ports) - 1)] or default)
-        for index, each in enumerate(addresses)
+        address + (ports[min(index, len(ports) - 1)] or default_port)
+        for index, address in enumerate(addresses)
     )
 
 
 def _system_cas(query: dict[str, str]) -> ssl.SSLContext:
+    """Return the context for `sslrootcert=system`, and remove the TLS parameters from `query`."""
     del query["sslrootcert"]
     if query.pop("sslmode", "verify-full") != "verify-full":
         raise InvalidError("sslrootcert=system in the database URL requires sslmode=verify-full")

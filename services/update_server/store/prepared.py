@@ -40,15 +40,16 @@ class Prepared:
         result = await conn.execute(self._statement(conn), parameters)
         return result.all() if result.returns_rows else []
 
-    async def run_many(self, conn: AsyncConnection, each: Sequence[_Parameters]) -> None:
+    async def run_many(self, conn: AsyncConnection, parameter_sets: Sequence[_Parameters]) -> None:
         """Run the statement once for each set of parameters, which must name all of them."""
-        if not each:
+        if not parameter_sets:
             return
         if driver := _driver(conn):
             sql, names, _ = self._compile(conn)
-            await driver.executemany(sql, [[values[name] for name in names] for values in each])
+            arguments = [[values[name] for name in names] for values in parameter_sets]
+            await driver.executemany(sql, arguments)
         else:
-            await conn.execute(self._statement(conn), each)
+            await conn.execute(self._statement(conn), parameter_sets)
 
     def _statement(self, conn: AsyncConnection) -> Any:
         name = conn.dialect.name
@@ -57,6 +58,7 @@ class Prepared:
         return self._statements[name]
 
     def _compile(self, conn: AsyncConnection) -> tuple[str, Sequence[str], _Parameters]:
+        """Return the SQL, the names of its parameters in order, and the values that it binds."""
         if self._compiled is None:
             compiled = self._statement(conn).compile(dialect=conn.dialect)
             self._compiled = str(compiled), compiled.positiontup, compiled.params
@@ -80,9 +82,10 @@ class Rows:
     async def write(self, conn: AsyncConnection, rows: Sequence[Sequence[Any]]) -> None:
         """Insert the rows in their order."""
         if conn.dialect.name == "sqlite":
-            each = [dict(zip(self._columns, row, strict=True)) for row in rows]
-            await self._statement.run_many(conn, each)
+            parameter_sets = [dict(zip(self._columns, row, strict=True)) for row in rows]
+            await self._statement.run_many(conn, parameter_sets)
         elif rows:
+            # PostgreSQL gets one array for each column, which `unnest` turns back into rows.
             arrays = zip(self._columns, map(list, zip(*rows, strict=True)), strict=True)
             await self._statement.rows(conn, **{f"all_{name}": array for name, array in arrays})
 

@@ -51,7 +51,8 @@ _UPDATE = _table.update().where(_table.c.id == sa.bindparam("rollout_id"))
 
 async def get(conn: AsyncConnection, rollout_id: int) -> Rollout:
     """Return a rollout. Raises NotFoundError."""
-    found = await _GET.rows(conn, rollout_id=rollout_id) if 0 <= rollout_id < 1 << 63 else []
+    fits_column = 0 <= rollout_id < 1 << 63
+    found = await _GET.rows(conn, rollout_id=rollout_id) if fits_column else []
     if not found:
         raise NotFoundError(f"there is no rollout {rollout_id}")
     return rows.from_values(Rollout, _COLUMNS, found[0])
@@ -101,6 +102,7 @@ async def create(
     await participants.clear(conn, rollout)
     previous = state.rollout
     rollout = await _start(conn, state, rollout, now)
+    # The versions that the group has rolled out, or that its machines run.
     had = set(await latest_of(conn, group, list(state.catalog.packages)))
     had.update((await evidence.of_group(conn, rollout)).versions)
     group = replacement.choose(state.catalog, state.group, previous, rollout, had)
@@ -172,7 +174,8 @@ async def recounted(
 ) -> Rollout:
     """Return a rollout for display, whose stage's counts are as new as those of its progress.
 
-    The stored counts are those of the ticker's last count. A large group keeps them below 100 %.
+    The stored counts are those of the ticker's last count. They are returned as they are for a
+    large group whose rollout is below 100 %.
     """
     if rollout.ended_at is not None:
         return rollout
@@ -214,11 +217,13 @@ async def _describe(
     """Return the progress of a current rollout, with some machines that it waits for."""
     group_count = await evidence.of_group(conn, rollout)
     is_running = rollout.state is RolloutState.RUNNING
-    found = []
+    records = []
     is_still = rollout.stalled_at or progress_rules.stands_still(rollout, group_count, now)
-    if is_still or (is_running and (rollout.stuck or group_count.members < _SMALL_GROUP)):
-        found = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
-    awaited = [stalls.explain(state, rollout, machine, now) for machine in found]
+    is_worth_search = rollout.stuck or group_count.members < _SMALL_GROUP
+    if is_still or (is_running and is_worth_search):
+        # One more than are named shows whether there are others.
+        records = await evidence.awaited(conn, state, rollout, now, progress_rules.MAX_NAMED + 1)
+    awaited = [stalls.explain(state, rollout, machine, now) for machine in records]
     states: Counter[str] = Counter()
     for count in await machines.counts(conn, rollout.app_id, rollout.group_id):
         states[count.state] += count.machines
@@ -239,18 +244,22 @@ async def announce_stall(
     `old` is the same rollout before the change.
     """
     rollout = state.rollout
-    if rollout is None or (rollout.stalled_at is None) == (old.stalled_at is None):
+    if rollout is None:
         return
-    if rollout.stalled_at is not None:
-        found = await _describe(conn, state, rollout, now)
+    is_stalled = rollout.stalled_at is not None
+    was_stalled = old.stalled_at is not None
+    if is_stalled == was_stalled:
+        return
+    if is_stalled:
+        described = await _describe(conn, state, rollout, now)
         await _record(
             conn,
             "rollout.stalled",
             rollout,
             since=rollout.moved_at,
-            reason=found.status,
-            hint=found.hint,
-            machines=[rows.dump(machine) for machine in found.machines],
+            reason=described.status,
+            hint=described.hint,
+            machines=[rows.dump(machine) for machine in described.machines],
         )
     elif rollout.state in rules.SERVING:
         await _record(conn, "rollout.recovered", rollout)

@@ -16,15 +16,16 @@ from services.update_server.store.schema import machines, strays
 MAX_KEPT = 1000
 """The most rows for one problem of one application."""
 
-_FIELDS = (
-    *("app_id", "problem", "machine_id"),
-    *("group_id", "alias", "address", "detail", "last_seen", "version", "variant"),
-)
-_SAVE = Rows(strays, _FIELDS, replace=_FIELDS[3:])
+_KEY_FIELDS = ("app_id", "problem", "machine_id")
+_VALUE_FIELDS = ("group_id", "alias", "address", "detail", "last_seen", "version", "variant")
+_FIELDS = (*_KEY_FIELDS, *_VALUE_FIELDS)
+_SAVE = Rows(strays, _FIELDS, replace=_VALUE_FIELDS)
+_NO_DETAILS = ("", "", "")
+"""The alias, the address and the detail of a forgotten machine."""
 
 
 FORGOTTEN = "forgotten"
-"""In place of a `Problem`: the machine's record was deleted, and exposure has to say so."""
+"""In place of a `Problem` for a deleted machine, which vulnerability reports must mention."""
 
 
 class Problem(enum.StrEnum):
@@ -49,20 +50,23 @@ async def note(
 ) -> None:
     """Store the requests that showed a problem, each with a sentence."""
     latest = {
-        (r.app_id, r.machine_id): (
-            r.group_id,
-            r.alias,
-            r.address,
+        (report.app_id, report.machine_id): (
+            report.group_id,
+            report.alias,
+            report.address,
             detail,
             now,
-            r.version,
-            architecture.variant(r.board, r.architecture),
+            report.version,
+            architecture.variant(report.board, report.architecture),
         )
-        for r, detail in found
+        for report, detail in found
     }
-    values = [(key[0], problem.value, key[1], *rest) for key, rest in sorted(latest.items())]
+    values = [
+        (app_id, problem.value, machine_id, *fields)
+        for (app_id, machine_id), fields in sorted(latest.items())
+    ]
     await _SAVE.write(conn, values)
-    for app_id in sorted({key[0] for key in latest}):
+    for app_id in sorted({app for app, _ in latest}):
         await _trim(conn, app_id, problem.value)
 
 
@@ -71,7 +75,7 @@ async def note_forgotten(
 ) -> None:
     """Keep the last version of machines that are deleted by age, or with their group."""
     values = [
-        (app_id, FORGOTTEN, m.id, m.group_id, "", "", "", m.last_seen, m.version, m.variant)
+        (app_id, FORGOTTEN, m.id, m.group_id, *_NO_DETAILS, m.last_seen, m.version, m.variant)
         for m in found
     ]
     await _SAVE.write(conn, values)
@@ -81,26 +85,24 @@ async def note_forgotten(
 async def age_out(conn: AsyncConnection, before: float) -> None:
     """Delete the problems that were last seen before a time. Their machines become forgotten."""
     old = strays.delete().where(strays.c.last_seen < before, strays.c.problem != FORGOTTEN)
-    found = (await conn.execute(old.returning(strays))).all()
+    deleted = (await conn.execute(old.returning(strays))).all()
     values = [
         (
-            r.app_id,
+            row.app_id,
             FORGOTTEN,
-            r.machine_id,
-            r.group_id,
-            "",
-            "",
-            "",
-            r.last_seen,
-            r.version,
-            r.variant,
+            row.machine_id,
+            row.group_id,
+            *_NO_DETAILS,
+            row.last_seen,
+            row.version,
+            row.variant,
         )
-        for r in found
-        if r.problem == Problem.UNKNOWN_GROUP
+        for row in deleted
+        if row.problem == Problem.UNKNOWN_GROUP
     ]
     await _SAVE.write(conn, values)
     await conn.execute(strays.delete().where(strays.c.problem == FORGOTTEN, IS_REGISTERED))
-    for app_id in sorted({row.app_id for row in found}):
+    for app_id in sorted({row.app_id for row in deleted}):
         await _trim(conn, app_id, FORGOTTEN)
 
 

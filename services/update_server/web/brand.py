@@ -51,10 +51,10 @@ class Brand:
         """
         if colour is not None and not re.fullmatch(_COLOUR, colour):
             raise BrandError(f"{colour!r} is not a colour", "use six hex digits, as in '#0a6ebd'")
-        found = _of_download_page(repository / "index.html") if repository else cls()
-        logo = _read_logo(logo_path) if logo_path else found.logo
-        rules = textfile.read(css_path, BrandError) if css_path else found.rules
-        return cls(found.name if name is None else name, colour or found.colour, logo, rules)
+        of_page = _of_download_page(repository / "index.html") if repository else cls()
+        logo = _read_logo(logo_path) if logo_path else of_page.logo
+        rules = textfile.read(css_path, BrandError) if css_path else of_page.rules
+        return cls(of_page.name if name is None else name, colour or of_page.colour, logo, rules)
 
     @property
     def logo_type(self) -> str:
