@@ -116,10 +116,10 @@ def publish_advisories(
     repo = open_repository(repository, keys, brand)
     selected_brand = load_brand(brand_dir(brand))
     if scheduler is not None:
-        task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
+        task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty=skip_empty)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
-    versions_by_channel = _releases(repo, channels, count, skip_empty)
+    versions_by_channel = _releases(repo, channels, count, skip_empty=skip_empty)
     if not versions_by_channel:
         log(f"nothing to do: there is no release in {' or '.join(channels) or 'any channel'}")
         if as_json:
@@ -154,9 +154,8 @@ def publish_advisories(
                     yield report
 
     drafts = statements.drafts(reports(), now())
-    for note in dict.fromkeys(
-        assess.idle_decisions(config.decisions, reports_of_decisions, now().date())
-    ):
+    idle_notes = assess.idle_decisions(config.decisions, reports_of_decisions, now().date())
+    for note in dict.fromkeys(idle_notes):
         click.echo(f"warning: {note}", err=True)
     detail("sign and publish")
     outcomes = publish.publish(
@@ -167,10 +166,7 @@ def publish_advisories(
         click.echo(json.dumps({"releases": rows}, indent=2))
         return
     newest = {str(versions[0]) for versions in versions_by_channel.values()}
-    shown = [row for row in rows if verbose or row["version"] in newest]
-    click.echo(format_table([_HEADINGS, *map(_cells, shown)]))
-    if older := {row["version"] for row in rows} - {row["version"] for row in shown}:
-        click.echo(f"and {counted(len(older), 'older release')}, which --verbose lists")
+    _print_table(rows, newest, verbose=verbose)
     gaps: dict[str, set[Version]] = {}
     for draft in drafts:
         for gap in draft.assessment.gaps:
@@ -186,6 +182,14 @@ def publish_advisories(
 
 
 _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "revision")
+
+
+def _print_table(rows: Sequence[Mapping[str, object]], newest: set[str], *, verbose: bool) -> None:
+    """Print the rows of the channels' `newest` versions, or with `verbose`, all rows."""
+    shown = [row for row in rows if verbose or row["version"] in newest]
+    click.echo(format_table([_HEADINGS, *map(_cells, shown)]))
+    if older := {row["version"] for row in rows} - {row["version"] for row in shown}:
+        click.echo(f"and {counted(len(older), 'older release')}, which --verbose lists")
 
 
 def _decisions(
@@ -209,7 +213,8 @@ def _decisions(
     changes_decisions = published.followed_by(request.decisions) != published
     # Finding the two facts contacts git's `origin`, so it is done only if something can be undone.
     if has_advisories and changes_decisions:
-        checkout = open_checkout(brand_dir(brand).parents[2], brand)
+        root = brand_dir(brand).parents[2]  # The brand is in ROOT/os/brands/BRAND.
+        checkout = open_checkout(root, brand)
         removed = published.current.keys() - request.decisions.keys()
         request = replace(
             request, seen=_once_committed(checkout, removed), obstacle=checkout.why_not_current()
@@ -223,7 +228,8 @@ def _once_committed(checkout: Checkout, digests: set[str]) -> frozenset[str]:
     tree = checkout.own
     path = checkout.brand_path / settings.FILE
     unseen = set(digests)
-    for commit in tree.log("HEAD", path) if tree.resolve("HEAD") else ():
+    commits = tree.log("HEAD", path) if tree.resolve("HEAD") else ()
+    for commit in commits:
         if unseen and tree.has_path(commit.id, path):
             with suppress(StrakeError, UnicodeError):
                 old = settings.parse(tree.read(commit.id, path), path)
@@ -247,7 +253,7 @@ def _require_complete_feeds(session: Session, release: Contents, report: Report)
 
 
 def _releases(
-    repo: Repository, channels: Sequence[str], count: int, skip_empty: bool
+    repo: Repository, channels: Sequence[str], count: int, *, skip_empty: bool
 ) -> dict[str, list[Version]]:
     """Return the `count` newest versions of each channel. Raises RepositoryError.
 
@@ -312,13 +318,16 @@ def _daily_task(
     flags: FeedFlags,
     keys: Path | None,
     brand: str,
+    *,
     skip_empty: bool,
 ) -> schedule.Task:
     """Return this invocation with absolute paths, so that it can run anywhere."""
     argv = [str((assembled_product() or repo_root()) / "strake"), "publish-advisories", *channels]
     argv += ["--brand", brand, "--repository", str(repo.store.directory.resolve())]
-    argv += ["--keys", str(keys.resolve())] if keys else []
-    argv += ["--releases", str(count)] if count != MAX_RECENT_RELEASES else []
+    if keys:
+        argv += ["--keys", str(keys.resolve())]
+    if count != MAX_RECENT_RELEASES:
+        argv += ["--releases", str(count)]
     feeds = {
         "--debian-feed": flags.debian,
         "--kernel-feed": flags.kernel,

@@ -165,7 +165,7 @@ def audit(
     decisions = [decision for decision in config.decisions if not ids or decision.id in ids]
     # Note the decisions that have expired, or that change no finding.
     notes = list(assess.idle_decisions(decisions, reports, time.date()))
-    mentioned = {name for report in reports for found in report.findings for name in found.ids}
+    mentioned = {name for report in reports for finding in report.findings for name in finding.ids}
     for name in sorted(ids - mentioned):
         notes.append(assess.why_no_finding(name, feeds))
     result = output.Result(audits, feeds.info, threshold, time, notes, all_holds)
@@ -235,7 +235,7 @@ def _subjects(
     A release appears once, even if several arguments name it, as `beta stable` may. The repository
     is opened only when it is first needed.
     """
-    found: dict[object, _Subject] = {}
+    subjects: dict[object, _Subject] = {}  # by a directory's name, or by version
     with ExitStack() as stack:
 
         @cache
@@ -259,15 +259,16 @@ def _subjects(
                 of_directory = contents.of_directory(_directory(name), variant_names)
                 subject = _subject(name, of_directory, variant_names)
                 baseline = _baseline(session, parse_version(of_directory[0].version))
-                found[name] = replace(subject, baseline=baseline)
+                subjects[name] = replace(subject, baseline=baseline)
                 continue
             channel, version = _locate(session(), name)
-            if version not in found:
+            if version not in subjects:
                 subject = _published_subject(session(), channel, version, variant_names)
-                found[version] = replace(subject, baseline=_baseline(session, version))
+                subjects[version] = replace(subject, baseline=_baseline(session, version))
             if name == channel:  # The argument was a channel, so the report names that channel.
-                found[version] = replace(found[version], channels=(*found[version].channels, name))
-    return list(found.values())
+                subject = subjects[version]
+                subjects[version] = replace(subject, channels=(*subject.channels, name))
+    return list(subjects.values())
 
 
 def _published_subject(
@@ -305,10 +306,10 @@ def _refuse(problem: str, remedy: str, *, force: bool) -> None:
     click.echo(f"warning: {problem}", err=True)
 
 
-def _subject(title: str, found: tuple[Contents, ...], variant_names: Sequence[str]) -> _Subject:
-    if not found:
+def _subject(title: str, flavors: tuple[Contents, ...], variant_names: Sequence[str]) -> _Subject:
+    if not flavors:
         raise _lacking(title, variant_names)
-    return _Subject(title, (), found)
+    return _Subject(title, channels=(), flavors=flavors)
 
 
 def _directory(name: str) -> Path:
@@ -336,7 +337,7 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
         if session.channel(channel).offer(version):
             return channel, version
     withdrawn = (
-        entry for name in session.channel_names() for entry in session.channel(name).withdrawn
+        entry for channel in session.channel_names() for entry in session.channel(channel).withdrawn
     )
     if any(entry.version == version for entry in withdrawn):
         return "", version
@@ -371,8 +372,10 @@ def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
         )
 
     manifest = Manifest(version, tuple(artifacts()))
-    found = contents.of_release(manifest, lambda file: paths[file.name].read_bytes(), variant_names)
-    return _Subject("The work tree", (), found)
+    flavors = contents.of_release(
+        manifest, lambda file: paths[file.name].read_bytes(), variant_names
+    )
+    return _Subject("The work tree", channels=(), flavors=flavors)
 
 
 def _exit_if_failed(result: output.Result, brand: str) -> None:

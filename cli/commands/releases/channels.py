@@ -60,10 +60,11 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     behind = copies.behind(state) if copies else []
     # The qualification results of each release. JSON has all releases of a channel, and the table
     # only the newest.
+    releases_shown = None if as_json else 1
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
-        for offer in (channel.offers[: None if as_json else 1] if channel else ())
+        for offer in (channel.offers[:releases_shown] if channel else ())
     }
     expiry = {
         "timestamp": state.timestamp.signed.expires,
@@ -199,6 +200,10 @@ def _lack_as_json(lack: Lack) -> dict[str, object]:
     return asdict(lack) | {"version": str(lack.version), "of_version": str(lack.of_version)}
 
 
+def _record_as_json(record: Record | None) -> object:
+    return record.as_json() if record else None
+
+
 def _as_json(
     channel: Channel | None, passed: Mapping[tuple[str, Version], Record | None], brand: Brand
 ) -> dict[str, object] | None:
@@ -216,8 +221,7 @@ def _as_json(
                 "barrier": str(offer.barrier) if offer.barrier else None,
                 "rollout": offer.rollout,
                 "architectures": list(offer.architecture_names),
-                "qualification": (record := passed[channel.name, offer.version])
-                and record.as_json(),
+                "qualification": _record_as_json(passed[channel.name, offer.version]),
             }
             for offer in channel.offers
         ],

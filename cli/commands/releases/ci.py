@@ -224,15 +224,15 @@ def _settings(
 def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Settings) -> None:
     """Print what the user must create on the platform: environments, secrets and runners."""
     jobs = jobs_of(pipelines)
-    rows = {
+    by_environment = {
         job.identity.name: (
-            ", ".join(k.name for k in job.identity.keys),
+            ", ".join(key.name for key in job.identity.keys),
             ", ".join(_secrets(platform, job)),
         )
         for job in jobs
         if job.identity
     }
-    table = [(name, *(cell or "none" for cell in cells)) for name, cells in rows.items()]
+    table = [(name, *(cell or "none" for cell in cells)) for name, cells in by_environment.items()]
     click.echo(f"\n{format_table([('environment', 'keys', 'secrets'), *table])}\n")
     click.echo(f"runners: {settings.runner} for releases, {settings.test_runner} for tests")
     if variables := dict.fromkeys(name for job in jobs for name in job.variables):
@@ -278,7 +278,7 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
 
 def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
     """Warn if a hosted runner is too small for the builds, or for the channels' checks."""
-    variants = len(load_brand(brand_dir(settings.brand)).variants)
+    variant_count = len(load_brand(brand_dir(settings.brand)).variants)
     # The CPU minutes of the checks, for each channel that a release enters only after passing them.
     check_minutes = {}
     if policy := keyring.qualification:
@@ -288,7 +288,7 @@ def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
     for label in dict.fromkeys((settings.runner, settings.test_runner)):
         if runner := runners.hosted(label):
             runs_checks = label == settings.runner
-            for problem in runner.shortfalls(variants, check_minutes if runs_checks else {}):
+            for problem in runner.shortfalls(variant_count, check_minutes if runs_checks else {}):
                 click.echo(f"warning: {problem}", err=True)
 
 
@@ -317,7 +317,7 @@ def _as_json(platform: str, job: Job, pipeline: Pipeline) -> dict[str, object]:
     return {
         "name": job.name,
         "pipeline": pipeline.name,
-        "schedule": (job.is_scheduled and pipeline.cron) or None,
+        "schedule": pipeline.cron if job.is_scheduled and pipeline.cron else None,
         "environment": job.identity.name if job.identity else None,
         "keys": [key.name for key in job.identity.keys] if job.identity else [],
         "logins": job.logins,

@@ -236,8 +236,8 @@ def cut(
     if push:
         _push_tags(checkout, sorted(checkout.release_tags().keys() - earlier_tags), result.version)
     # Count the rebuilders that have reproduced each artifact, apart from the publisher itself.
-    found = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
-    tally = independent_tally(found, repo.keys)
+    full_tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
+    tally = independent_tally(full_tally, repo.keys)
     if verbose and not as_json:
         click.echo(render(result, tally))
         suggest("verify it", command="./strake verify", err=True)
@@ -302,8 +302,8 @@ def render(result: cuts.Result, tally: Tally) -> str:
             mark = "NOT REPRODUCED by a rebuilder"
         rows.append((artifact.name, str(artifact.size), mark))
     lines = table_lines(rows, min_widths=(0, 12), right=(1,))
-    passed = [v.check.name for v in result.check_results if not v.skipped]
-    skipped = [v.check.name for v in result.check_results if v.skipped]
+    passed = [outcome.check.name for outcome in result.check_results if not outcome.skipped]
+    skipped = [outcome.check.name for outcome in result.check_results if outcome.skipped]
     if passed:
         lines += textwrap.wrap(f"checks passed: {', '.join(passed)}", 80, subsequent_indent="  ")
     if skipped:
@@ -327,7 +327,8 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
             for artifact in result.manifest.artifacts
         ],
         "checks": {
-            v.check.name: "skipped" if v.skipped else "passed" for v in result.check_results
+            outcome.check.name: "skipped" if outcome.skipped else "passed"
+            for outcome in result.check_results
         },
         "qualification": result.qualification.as_json() if result.qualification else None,
     }
@@ -379,7 +380,10 @@ def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repositor
     with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
         version = versions.load(checkout.built.root).version
         name = checkout.tag_name(version)
-        if checkout.own.resolve(f"refs/tags/{name}") or not (state := repository.state()):
+        if checkout.own.resolve(f"refs/tags/{name}"):
+            return
+        state = repository.state()
+        if not state:
             return
         for channel in state.channel_names():
             if commit := contents.published_commit(repository.store, state, channel, version):

@@ -69,13 +69,15 @@ def image(
             images = list(tree_image.to_registry(session, releases, destination, podman, _report))
         else:
             path = resolve_from_caller(Path(destination))
-            _report(f"writing the files of {releases[-1][0].version}")
-            images = [tree_image.to_archive(session, releases[-1][0], path, architecture)]
+            newest, _ = releases[-1]
+            _report(f"writing the files of {newest.version}")
+            images = [tree_image.to_archive(session, newest, path, architecture)]
     if as_json:
         click.echo(json.dumps({"images": list(map(asdict, images))}, indent=2))
         return
     for image in images:
-        click.echo(table_row((image.version, image.id[:12], " ".join(image.tags)), (11, 13), gap=1))
+        cells = (image.version, image.id[:12], " ".join(image.tags))
+        click.echo(table_row(cells, (11, 13), gap=1))
 
 
 def _report(line: str) -> None:

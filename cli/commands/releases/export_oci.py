@@ -89,9 +89,10 @@ def oci(
     Only missing files are copied, each is verified against the signed metadata, and the metadata
     changes last. No signing key is needed. Export again after each refresh.
     """
-    left_out = exports.installation_kinds() if updates_only else frozenset()
-    others = frozenset(architectures.NAMES) - {arch} if arch else frozenset()
-    selection = exports.Selection(names, parse_version(since) if since else None, left_out, others)
+    left_out_kinds = exports.installation_kinds() if updates_only else frozenset()
+    left_out_architectures = frozenset(architectures.NAMES) - {arch} if arch else frozenset()
+    oldest = parse_version(since) if since else None
+    selection = exports.Selection(names, oldest, left_out_kinds, left_out_architectures)
     podman = Places(auth_file=str(authfile or ""))
     source = source_at(source_location(repository, brand), podman=podman)
     source = replace(source, expiry=trust.Expiry(ignore=accept_expired))
@@ -113,7 +114,9 @@ def oci(
         document = {
             "destination": str(target),
             "digest": summary.digest,
-            "channels": {name: list(map(str, each)) for name, each in summary.releases.items()},
+            "channels": {
+                name: list(map(str, versions)) for name, versions in summary.releases.items()
+            },
             "filters": {name: str(summary.filters[name]) for name in summary.releases},
             "blobs": len(summary.blobs),
             "bytes": _bytes(summary.blobs),
@@ -125,7 +128,8 @@ def oci(
         return
     for name, versions in summary.releases.items():
         older = f" and {len(versions) - 1} older" if len(versions) > 1 else ""
-        options = f" ({text})" if (text := str(summary.filters[name])) else ""
+        filters = str(summary.filters[name])
+        options = f" ({filters})" if filters else ""
         newest = versions[0] if versions else "no release"
         click.echo(table_row((name, f"{newest}{older}{options}"), (7,), gap=1))
     click.echo(

@@ -63,17 +63,17 @@ def hotfix(
     ./strake hotfix 400.0.0                     any release, even a withdrawn one
     ./strake hotfix stable --channel lts2027    start a long-term line from stable
     """
-    own = load_brand(brand_dir(brand))
+    selected_brand = load_brand(brand_dir(brand))
     # An argument with a dot is a version or its tag, such as v400.0.0. Any other is a channel.
     wanted: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
     repo = open_repository(repository, keys, brand)
     for name in (wanted, channel):
         if isinstance(name, str):
-            require_channel(name, own, repo.keys.keyring)
+            require_channel(name, selected_brand, repo.keys.keyring)
     checkout = open_checkout(repo_root(), brand)
-    request = Request(checkout, own, repo, wanted, store_dir(), channel=channel or "")
+    request = Request(checkout, selected_brand, repo, wanted, store_dir(), channel=channel or "")
     started = start(request, log)
-    warn_if_unsupported(own, started.channel, now())
+    warn_if_unsupported(selected_brand, started.channel, now())
     if as_json:
         click.echo(json.dumps(_as_json(started), indent=2))
         return

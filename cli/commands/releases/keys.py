@@ -145,9 +145,8 @@ def _default_policy() -> QualificationPolicy:
     directory belongs to the brand that --brand names.
     """
     params = click.get_current_context().params
-    brand_directory = (
-        keys_dir(params["directory"] or params["keys"], params["brand"]).resolve().parent
-    )
+    key_directory = keys_dir(params["directory"] or params["keys"], params["brand"])
+    brand_directory = key_directory.resolve().parent
     brand = brand_directory.name if (brand_directory / "brand.toml").is_file() else params["brand"]
     return QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
 
@@ -276,9 +275,8 @@ def replace(directory: Path, service: str | None, uri: str | None, names: tuple[
             command="./strake keys init --generate --service PREFIX",
         )
     entries = _named(key_directory, names) or online_keys(key_directory.keyring, place)
-    for replacement in replace_keys(
-        key_directory, entries, place, click.echo, is_prefix=uri is None
-    ):
+    replacements = replace_keys(key_directory, entries, place, click.echo, is_prefix=uri is None)
+    for replacement in replacements:
         click.echo(f"{replacement.new.name} replaces {replacement.old.name}")
         if replacement.retired:
             click.echo(

@@ -55,7 +55,9 @@ def log(
             for name in names or session.channel_names()
         }
     if as_json:
-        document = {name: _as_json(*found) for name, found in channels.items()}
+        document = {
+            name: _as_json(entries, withdrawn) for name, (entries, withdrawn) in channels.items()
+        }
         click.echo(json.dumps({"channels": document}, indent=2))
         return
     lines: list[str] = []

@@ -25,6 +25,7 @@ from tools.brand import load_brand
 _FAILED = "failed"
 _EXPIRY_STATUS = 3
 _OFFLINE = ("root", "targets")
+"""The roles whose keys are kept offline."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,15 +88,16 @@ def monitor(
     moment = now()
     reports = [
         _check(url, pinned, keyring, moment, hours)
-        for url in dict.fromkeys(each.rstrip("/") for each in given)
+        for url in dict.fromkeys(given_url.rstrip("/") for given_url in given)
     ]
-    worst = max((each.state(moment) for each in reports), key=(*STATES, _FAILED).index)
+    best_to_worst = (*STATES, _FAILED)
+    worst = max((report.state(moment) for report in reports), key=best_to_worst.index)
     if as_json:
-        repositories = [_as_json(each, moment) for each in reports]
+        repositories = [_as_json(report, moment) for report in reports]
         click.echo(json.dumps({"state": worst, "repositories": repositories}, indent=2))
     else:
-        for each in reports:
-            _print(each, moment)
+        for report in reports:
+            _print(report, moment)
     if worst != OK:
         sys.exit(1 if worst == _FAILED else _EXPIRY_STATUS)
 
@@ -113,7 +115,7 @@ def _check(
     except StrakeError as error:
         return _Report(without_secrets(url), error=error)
     if hours:
-        roles = tuple(replace(each, notice=datetime.timedelta(hours=hours)) for each in roles)
+        roles = tuple(replace(role, notice=datetime.timedelta(hours=hours)) for role in roles)
     return _Report(without_secrets(url), roles)
 
 
@@ -123,11 +125,11 @@ def _print(report: _Report, moment: datetime.datetime) -> None:
         click.echo(report.error.render(), err=True)
         return
     rows = [
-        (f"  {each.role}", each.state(moment), rfc3339(each.expires), _left(each, moment))
-        for each in report.roles
+        (f"  {role.role}", role.state(moment), rfc3339(role.expires), _left(role, moment))
+        for role in report.roles
     ]
     click.echo(format_table(rows))
-    overdue = {each.role for each in report.roles if each.state(moment) != OK}
+    overdue = {role.role for role in report.roles if role.state(moment) != OK}
     if online := sorted(overdue.difference(_OFFLINE)):
         text = (
             f"hint: check the scheduled jobs and any cache, or with the keys of {', '.join(online)}"
@@ -152,11 +154,11 @@ def _as_json(report: _Report, moment: datetime.datetime) -> dict[str, object]:
         "error": report.error.message if report.error else None,
         "roles": [
             {
-                "role": each.role,
-                "state": each.state(moment),
-                "expires": rfc3339(each.expires),
-                "seconds_left": int((each.expires - moment).total_seconds()),
+                "role": role.role,
+                "state": role.state(moment),
+                "expires": rfc3339(role.expires),
+                "seconds_left": int((role.expires - moment).total_seconds()),
             }
-            for each in report.roles
+            for role in report.roles
         ],
     }

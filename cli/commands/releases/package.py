@@ -67,7 +67,10 @@ def make_packages(
     ]
     if not pure:
         pythons = (python,) if python else compiler.locked_interpreters(root, store_dir())
-        compiled_dirs = {one.version: _compiled(strake, one, root, cache) for one in pythons}
+        compiled_dirs = {
+            interpreter.version: _compiled(strake, interpreter, root, cache)
+            for interpreter in pythons
+        }
         wheels.append(strake.native(compiled_dirs))
     if directory is None:
         directory = root / "dist" / PACKAGES

@@ -126,9 +126,11 @@ def _parse_shard(
     if text is None:
         return None
     match = re.fullmatch(r"([0-9]{1,3})/([0-9]{1,3})", text)
-    if not match or not 1 <= int(match[1]) <= int(match[2]):
-        raise click.BadParameter("expected this host's number and the count, such as 1/3")
-    return int(match[1]), int(match[2])
+    if match:
+        number, count = map(int, match.groups())
+        if 1 <= number <= count:
+            return number, count
+    raise click.BadParameter("expected this host's number and the count, such as 1/3")
 
 
 @click.command()
@@ -276,7 +278,8 @@ def qualify(
         task = _daily_task(request, choice, location, keys)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
-    with history_session(location, brand, key_directory.complete_roots()[-1].to_bytes()) as session:
+    newest_root = key_directory.complete_roots()[-1].to_bytes()
+    with history_session(location, brand, newest_root) as session:
         if release := _find(session, version, request.channel, choice):
             # The default is the channel after the release's own: beta for a release in alpha. A
             # release in stable or in a long-term channel is tested for that same channel.
@@ -443,9 +446,9 @@ def _qualify_work_tree(
     run = replace(run, again=choice.again)
     if not choice.list_only:
         run.complete(chosen, retry=True, prepare=prepare)
-    _print(run, chosen, choice, None, request.channel)
+    _print(run, chosen, choice, version=None, channel=request.channel)
     if not choice.list_only:
-        _exit_unless_met(run, chosen, "")
+        _exit_unless_met(run, chosen, this_command="")
 
 
 def _add(result_log: SignedResultLog, paths: Sequence[Path]) -> None:
@@ -506,13 +509,14 @@ def _daily_task(
         ("--channel", channel),
         ("--brand", brand),
         ("--repository", location),
-        ("--keys", keys and keys.resolve()),
+        ("--keys", keys.resolve() if keys else ""),
         ("--key", key),
         ("--output", request.output),
-        ("--shard", choice.shard and "/".join(map(str, choice.shard))),
+        ("--shard", "/".join(map(str, choice.shard or ()))),
         ("--only", ",".join(choice.only)),
     ):
-        argv += [option, str(value)] if value else []
+        if value:
+            argv += [option, str(value)]
     uris = [key] if key else [entry.uri for entry in request.keys.keyring.keys_for(QUALIFIERS)]
     purpose = f"Qualify the newest {brand} release for {channel}"
     return schedule.Task(argv, f"qualify-{brand}-{channel}", purpose, secret_variables(uris))

@@ -128,7 +128,8 @@ def refresh(
     # beta`, the command now fails if beta's key is missing, whatever the state of other channels.
     # Without the option, it fails if a channel without its key has expired and is still supported.
     # The check comes last, so that machines get the new timestamp in any case.
-    for name in [channel] if channel else _expired_in_support(brand, state):
+    required = [channel] if channel else _expired_in_support(brand, state)
+    for name in required:
         try:
             repo.keys.require_threshold(name)
         except KeysError as error:

@@ -68,7 +68,9 @@ def _count(context: click.Context, parameter: click.Parameter, text: str | None)
 
     Only the first nine digits are converted, because `int` refuses a very long text.
     """
-    if text not in (None, "all") and not (text and text.isdecimal() and int(text[:9]) > 0):
+    if text is None or text == "all":
+        return text
+    if not text.isdecimal() or int(text[:9]) == 0:
         raise click.BadParameter(f"{text!r} is neither a number from 1 nor `all`")
     return text
 
@@ -158,8 +160,10 @@ def configure(
             }
             for pruning in due
         ]
-        also = {str(version): reason for reason, versions in kept.items() for version in versions}
-        document = {**asdict(new), "served": copies, "to_prune": rows, "also_kept": also}
+        also_kept = {
+            str(version): reason for reason, versions in kept.items() for version in versions
+        }
+        document = {**asdict(new), "served": copies, "to_prune": rows, "also_kept": also_kept}
         if effect:
             document |= effect_as_json(effect, dry_run=dry_run)
         click.echo(json.dumps(document, indent=2))
@@ -295,7 +299,7 @@ def move(
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     """
     # `Settings` rejects a malformed URL, before anything is copied.
-    url = Settings(public_url and public_url.rstrip("/")).public_url
+    url = Settings(None if public_url is None else public_url.rstrip("/")).public_url
     source = open_repository(repository, keys, brand)
     store = Store(destination)
     with DelayedProgressBar("copying") as bar:
@@ -317,7 +321,8 @@ def move(
             f"warning: {', '.join(copies.versions)} gets no more changes; redirect it, or name it "
             "again with `repository configure --served`"
         )
-    if not (url := settings.load(store).public_url):
+    url = settings.load(store).public_url
+    if not url:
         command = f"{_CONFIGURE} --repository {destination} --public-url URL"
         if store.is_bucket:
             log(f"warning: not checked as machines see it; set the URL: {command}")
@@ -326,7 +331,8 @@ def move(
         _check(source, store, url)
     except public.NotPublicError as error:
         error.message = f"the files have arrived, but {error.message}"
-        error.command += f" --repository {destination}" if error.command else ""
+        if error.command:
+            error.command += f" --repository {destination}"
         raise
 
 

@@ -142,7 +142,10 @@ def restore(
     """
     here = resolve_from_caller(Path())
     copies = [ShellDirectory.parse(text, here) for text in (served, backup) if text is not None]
-    repo = (open_or_create_repository if copies else open_repository)(repository, keys, brand)
+    if copies:
+        repo = open_or_create_repository(repository, keys, brand)
+    else:
+        repo = open_repository(repository, keys, brand)
     # The repository's directory may itself be a backup that the user has put in place by hand. That
     # is so if no copy is given to read from, or if the directory has the marker file COPY. A
     # backup's list of served copies may be out of date, so the list is deleted.

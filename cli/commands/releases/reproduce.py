@@ -149,9 +149,8 @@ def _build(target: str, variation: builds.Variation, root: Path, work: Path) -> 
     text += f"{variation.locale}, {cpus}"
     log = work / f"{variation.name}.log"
     cache = work / variation.name / "cache"
-    with monitor_build(
-        text, cache, log, Durations(cache_dir() / f"durations-{variation.name}.json")
-    ) as on_line:
+    durations = Durations(cache_dir() / f"durations-{variation.name}.json")
+    with monitor_build(text, cache, log, durations) as on_line:
         return builds.build_varied(target, variation, root, work, on_line)
 
 

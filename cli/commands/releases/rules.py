@@ -87,10 +87,14 @@ def rules(
         summary = (
             f"published the rules of {', '.join(names)}" if names else "the rules are the same"
         )
-        described = {c.name: _as_json(after.channels.get(c.name, c), gates) for c in chosen}
+        described = {
+            channel.name: _as_json(after.channels.get(channel.name, channel), gates)
+            for channel in chosen
+        }
         report_change(repo, change, summary, as_json=as_json, fields={"channels": described})
     elif as_json:
-        click.echo(json.dumps({"channels": {c.name: _as_json(c, gates) for c in chosen}}, indent=2))
+        described = {channel.name: _as_json(channel, gates) for channel in chosen}
+        click.echo(json.dumps({"channels": described}, indent=2))
     else:
         for channel in chosen:
             click.echo("\n  ".join(_lines(channel, gates)))
@@ -106,12 +110,12 @@ def _differences(channel: ChannelState, gates: Mapping[str, GateRules]) -> list[
     if (own := gates.get(channel.name)) is None:
         return []
     # Without a published gate, `own` is compared with itself, because nothing can be looser.
-    found = [f"is looser: {what}" for what in loosenings(channel.gate or own, own)]
+    differences = [f"is looser: {what}" for what in loosenings(channel.gate or own, own)]
     # `stricter` returns a gate with the requirements of both. If that is not the published gate,
     # the checkout requires something more.
     if stricter(channel.gate, own) != (channel.gate or GateRules()):
-        found.append(f"has rules that are not published: {own.summary()}")
-    return found
+        differences.append(f"has rules that are not published: {own.summary()}")
+    return differences
 
 
 def _lines(channel: ChannelState, gates: Mapping[str, GateRules]) -> Iterator[str]:

@@ -62,7 +62,8 @@ def sources(
     ./strake sources 400.0.0 /srv/sources
     ./strake sources 400.0.0 --publish      beside the release, linked from its download page
     """
-    if publish == (output is not None):
+    has_output = output is not None
+    if publish == has_output:  # both, or neither
         raise click.UsageError("give either DIR or --publish")
     wanted = parse_version(version)
     repo = open_repository(repository, keys, brand)
@@ -95,8 +96,9 @@ def sources(
     if as_json:
         where = str(result.directory) if result.directory else None
         click.echo(json.dumps({"directory": where, **result.index}, indent=2))
-    for gap in () if as_json else result.gaps:
-        click.echo(f"missing: {printable(str(gap))}")
+    else:
+        for gap in result.gaps:
+            click.echo(f"missing: {printable(str(gap))}")
     incomplete = counted(len({gap.component for gap in result.gaps}), "component")
     if result.directory is None:
         raise bundle.SourcesError(
@@ -109,13 +111,14 @@ def sources(
     for path in result.private_keys:
         log(f"left out, because it has a private key: {path}")
     rows = result.index["files"]
-    size = sum({row["sha256"]: row["size"] for row in rows}.values()) / 1e6
+    size_by_digest = {row["sha256"]: row["size"] for row in rows}  # Equal files are stored once.
+    size_mb = sum(size_by_digest.values()) / 1e6
     state = f"WITHOUT the sources of {incomplete}" if result.gaps else "complete"
-    log(f"{counted(len(rows), 'file')}, {size:,.0f} MB, in {result.directory}: {state}")
+    log(f"{counted(len(rows), 'file')}, {size_mb:,.0f} MB, in {result.directory}: {state}")
 
 
 def _find(repository: Repository, version: Version, brand: str) -> PublishedRelease:
-    """Those who got a release before its withdrawal have a right to its sources too."""
+    """Return a release, even a withdrawn one: those who got it have a right to its sources."""
     signers = release_signers(repository.keys)
     is_offered = bundle.channels_with(repository, version)
     if is_offered or not withdrawn.channels_of(repository.state(), version):

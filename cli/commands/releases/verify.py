@@ -130,7 +130,7 @@ def verify(
         click.echo(json.dumps(report.as_json(), indent=2))
     else:
         # List individual files only if specific releases were selected.
-        _print(report, bool(version or (newest and names)))
+        _print(report, with_files=bool(version or (newest and names)))
     if not report.good:
         sys.exit(1)
 
@@ -179,15 +179,19 @@ def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission
     Its catalog is not signed, so it cannot excuse a file that an update of a machine needs.
     """
     catalog = source_catalog(session)
-    found = {}
-    for name in (selection.channels or session.channel_names()) if catalog else ():
+    if not catalog:
+        return {}
+    omissions = {}
+    for name in selection.channels or session.channel_names():
         offers = session.channel(name).offers
-        used = filters.recorded(catalog, name)
-        kept = replace(used, even_current=False).offers(offers)
-        kinds = used.without_kinds and used.without_kinds & filters.installation_kinds()
-        versions = frozenset(e.version for e in offers if e not in kept)
-        found[name] = Omission(versions, kinds, used.without_architectures)
-    return found
+        recorded = filters.recorded(catalog, name)
+        kept = replace(recorded, even_current=False).offers(offers)
+        kinds = recorded.without_kinds
+        if kinds:
+            kinds = kinds & filters.installation_kinds()
+        versions = frozenset(offer.version for offer in offers if offer not in kept)
+        omissions[name] = Omission(versions, kinds, recorded.without_architectures)
+    return omissions
 
 
 def _cache(location: str) -> Path:
@@ -195,27 +199,15 @@ def _cache(location: str) -> Path:
     return cache_dir() / "trust" / hashlib.sha256(location.encode()).hexdigest()[:32]
 
 
-def _print(report: Report, with_files: bool) -> None:
+def _print(report: Report, *, with_files: bool) -> None:
     newest = {release.channel: release for release in reversed(report.releases)}
-    listed = [r for r in report.releases if with_files or r is newest[r.channel] or _is_notable(r)]
+    listed = [
+        release
+        for release in report.releases
+        if with_files or release is newest[release.channel] or _is_notable(release)
+    ]
     for release in listed:
-        size = sum(file.size for file in release.files)
-        count = len(release.files)
-        state = "broken" if release.problems else "verified"
-        cells = (release.channel, release.version, f"{count} files", _size(size))
-        line = table_row(cells, (7, 11, 10), right=(2,), gap=1)
-        click.echo(f"{line}  {state}{_reproduction_summary(release)}")
-        if release.pruned:
-            click.echo(f"  retention has removed {counted(len(release.pruned), 'file')}")
-        if release.left_out:
-            click.echo(f"  the export has left out {counted(len(release.left_out), 'disk image')}")
-        for line in _qualification(release, with_files):
-            click.echo(f"  {line}")
-        if with_files:
-            rows = [(file.name, _size(file.size), file.sha256) for file in release.files]
-            rows += [(f"delta from {old}", _size(size), "") for old, size in release.deltas]
-            for line in table_lines(rows):
-                click.echo(f"  {line}")
+        _print_release(release, with_files=with_files)
     if others := len(report.releases) - len(listed):
         click.echo(f"{counted(others, 'older release')} verified")
     for channel, version in report.left_out:
@@ -223,7 +215,8 @@ def _print(report: Report, with_files: bool) -> None:
     if not report.releases:
         click.echo("no release is offered")
     if report.supplements:
-        broken = {each.path for each in report.supplements} & {p.path for p in report.metadata}
+        paths = {supplement.path for supplement in report.supplements}
+        broken = paths & {problem.path for problem in report.metadata}
         files = counted(len(report.supplements), "file")
         click.echo(
             f"advisories and other supplements: {files}  {'broken' if broken else 'verified'}"
@@ -249,6 +242,26 @@ def _print(report: Report, with_files: bool) -> None:
         click.echo(f"error: {problem.path} {problem.message}", err=True)
 
 
+def _print_release(release: ReleaseReport, *, with_files: bool) -> None:
+    total_size = sum(file.size for file in release.files)
+    count = len(release.files)
+    state = "broken" if release.problems else "verified"
+    cells = (release.channel, release.version, f"{count} files", _size(total_size))
+    heading = table_row(cells, (7, 11, 10), right=(2,), gap=1)
+    click.echo(f"{heading}  {state}{_reproduction_summary(release)}")
+    if release.pruned:
+        click.echo(f"  retention has removed {counted(len(release.pruned), 'file')}")
+    if release.left_out:
+        click.echo(f"  the export has left out {counted(len(release.left_out), 'disk image')}")
+    for line in _qualification(release, in_full=with_files):
+        click.echo(f"  {line}")
+    if with_files:
+        rows = [(file.name, _size(file.size), file.sha256) for file in release.files]
+        rows += [(f"delta from {old}", _size(size), "") for old, size in release.deltas]
+        for line in table_lines(rows):
+            click.echo(f"  {line}")
+
+
 def _is_notable(release: ReleaseReport) -> bool:
     return bool(release.problems or release.rebuilds.mismatched)
 
@@ -259,22 +272,22 @@ def _qualification(release: ReleaseReport, in_full: bool) -> list[str]:
     if record is None:
         return []
     if in_full:
-        return [f"check {each.name}: {each.describe()}" for each in record.findings]
+        return [f"check {finding.name}: {finding.describe()}" for finding in record.findings]
     return [record.summary()]
 
 
 def _reproduction_summary(release: ReleaseReport) -> str:
     """Summarise a release's reproductions. Return an empty string if there are no statements."""
-    found = release.rebuilds
-    reproductions = min((found.count(file.name) for file in release.files), default=0)
+    tally = release.rebuilds
+    reproductions = min((tally.count(file.name) for file in release.files), default=0)
     words = [f", reproduced by {counted(reproductions, 'rebuilder')}"] if reproductions else []
-    if found.mismatched:
-        files = counted(len(found.mismatched), "file")
+    if tally.mismatched:
+        files = counted(len(tally.mismatched), "file")
         words.append(f"; NOT REPRODUCED: a trusted rebuilder got other digests for {files}")
-    if found.untrusted:
-        words.append(f"; {counted(found.untrusted, 'statement')} by an unknown key")
-    if found.rejected:
-        words.append(f"; {counted(len(found.rejected), 'statement')} not counted")
+    if tally.untrusted:
+        words.append(f"; {counted(tally.untrusted, 'statement')} by an unknown key")
+    if tally.rejected:
+        words.append(f"; {counted(len(tally.rejected), 'statement')} not counted")
     return "".join(words)
 
 

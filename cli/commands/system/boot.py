@@ -39,10 +39,12 @@ from tools.vm.spec import Credential
 from tools.vm.state import DEFAULT_NAME, claim
 from tools.vm.tree import diagnose_corruption
 
-_MEMORY, _CHECK_MEMORY = 1024, 512
+_MEMORY = 1024
+_CHECK_MEMORY = 512
 """Default memory in MiB: for interactive use, and for `--check`, as in the published figures."""
 
 _WITH_NAMESPACES = ("namespaces", "name", "brand", "flavor", "config", "keep")
+"""The parameters that may be given together with `--namespaces`."""
 
 _TOOLS = ("mkimage", "bios", "vm")
 """The sets of build and VM programs that a first boot needs, in the order in which it needs them.

@@ -213,17 +213,17 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
 
     notes: list[str] = []
     with hold_check.relocking(), spinner("resolving the packages, and test-installing them"):
-        modules, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
-        found = lock_packages(
+        modules_after, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
+        after = lock_packages(
             repo_root(), store_dir(), selected, notes.append, keep_versions, all_holds
         )
-        warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
+        warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, after)
     for line in (*warnings, *gaps):
         click.echo(f"warning: {line}", err=True)
     changed = [
-        str(change) for change in (*changes(before, found), *changes(modules_before, modules))
+        str(change) for change in (*changes(before, after), *changes(modules_before, modules_after))
     ]
-    count = len(found.packages) + len(modules.packages)
+    count = len(after.packages) + len(modules_after.packages)
     if as_json:
         click.echo(json.dumps({"packages": count, "changes": changed, "notes": notes}, indent=2))
         return
@@ -232,7 +232,7 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
     for line in notes:
         click.echo(f"note: {line}", err=True)
     click.echo(f"{count} packages of {selected.name} are locked, {len(changed)} changed")
-    if migrated or (found, modules) != (before, modules_before):
+    if migrated or (after, modules_after) != (before, modules_before):
         click.echo(_commit_hint(selected, f"Lock the packages of {selected.name}"))
 
 
@@ -261,10 +261,10 @@ def check(selected: Brand) -> None:
         # root.slot is a file system image, which stores a path as separate names. A search would
         # miss paths in it, so root.tar, which has the same files, is searched instead.
         outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
-        found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
-        for note in found.notes():
+        search = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
+        for note in search.notes():
             click.echo(note, err=True)
-        for trace in map(str, found.traces):
+        for trace in map(str, search.traces):
             if trace not in traces:
                 traces.add(trace)
                 click.echo(trace)

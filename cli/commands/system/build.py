@@ -52,10 +52,11 @@ def build(
     if target:
         check_target(target)
     target = target or image_target(brand, flavor, architecture)
-    found = artifacts(run_build(target))
+    built = artifacts(run_build(target))
     root = repo_root()
     rows = [
-        {"path": str(a.path.relative_to(root)), "size": a.size, "sha256": a.sha256} for a in found
+        {"path": str(file.path.relative_to(root)), "size": file.size, "sha256": file.sha256}
+        for file in built
     ]
     if as_json:
         click.echo(json.dumps({"target": target, "artifacts": rows}, indent=2))

@@ -163,7 +163,9 @@ def init(name: str, as_json: bool, **options: Any) -> None:
 
 
 def _check_combinations(options: dict[str, Any]) -> None:
-    if bool(options["members"]) == (options["discovery_url"] is not None):
+    has_members = bool(options["members"])
+    has_discovery = options["discovery_url"] is not None
+    if has_members == has_discovery:
         raise click.UsageError("pass either --members or --discovery")
     if options["size"] and options["members"]:
         raise click.UsageError("--size needs --discovery")
@@ -212,14 +214,14 @@ def _subnet(text: str | None) -> str:
 
 
 def _metadata(lists: Sequence[str]) -> dict[str, str]:
-    found: dict[str, str] = {}
+    metadata: dict[str, str] = {}
     for pair in filter(str.strip, ",".join(lists).split(",")):
         key, equals, value = map(str.strip, pair.partition("="))
         if not (key and equals and pair.isprintable()):
             raise CreationError(f"the metadata {pair!r} is not KEY=VALUE")
-        if found.setdefault(key, value) != value:
+        if metadata.setdefault(key, value) != value:
             raise CreationError(f"the metadata key {key} has two values")
-    return found
+    return metadata
 
 
 def _ssh_keys(given: str) -> list[str]:
@@ -262,7 +264,8 @@ def _authority(name: str, options: dict[str, Any], now: float) -> ClusterCa:
 
 
 def _warnings(plan: Plan, authority: ClusterCa, dedicated: bool) -> Iterator[str]:
-    if (count := len(plan.members) or plan.size) and count % 2 == 0:
+    count = len(plan.members) or plan.size
+    if count and count % 2 == 0:
         yield f"{count} members tolerate no more failures than {count - 1}: use an odd number"
     ips = map(ip_address, filter(addresses.is_ip, plan.members)) if plan.subnet else ()
     if outside := [ip for ip in ips if ip not in ip_network(plan.subnet)]:

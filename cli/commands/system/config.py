@@ -69,8 +69,10 @@ def check(
     """
     flavor = flavor_of(brand, flavor)
     result = image_inventory.check(ctl.read_file(file), brand, flavor, files_dir)
-    output = json.dumps(result.as_json(contents=show_contents)) if as_json else None
-    click.echo(output or "\n".join(result.lines()))
+    if as_json:
+        click.echo(json.dumps(result.as_json(contents=show_contents)))
+    else:
+        click.echo("\n".join(result.lines()))
     sys.exit(result.exit_status)
 
 
@@ -112,9 +114,9 @@ def convert(file: Path, files_dir: Path | None) -> None:
 
     Errors and warnings go to standard error.
     """
-    found = userdata.decode(ctl.read_file(file))
-    text, findings = butane.translate(found.text, files_dir)
-    for finding in (*found.findings, *findings):
+    decoded = userdata.decode(ctl.read_file(file))
+    text, findings = butane.translate(decoded.text, files_dir)
+    for finding in (*decoded.findings, *findings):
         click.echo(finding, err=True)
     click.echo(text, nl=False)
     sys.exit(0 if text else 1)  # A config with errors translates to no text.
