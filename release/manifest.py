@@ -104,17 +104,18 @@ class Manifest:
         for name in names:
             if names.count(name) > 1:
                 raise ManifestError(f"artifact {name} occurs twice")
-        for key in sorted(_RESERVED_KEYS & self.fields.keys()):
+        if reserved := _RESERVED_KEYS & self.fields.keys():
+            key = min(reserved)
             raise ManifestError(f"{key} is reserved and cannot be used as a manifest field")
 
     def encode(self) -> bytes:
         """Return the canonical encoding, which is the content of `manifest.json`."""
         artifacts: list[Json] = [
-            {"kind": each.kind, "name": each.name, "sha256": each.sha256, "size": each.size}
-            for each in self.artifacts
+            {"kind": file.kind, "name": file.name, "sha256": file.sha256, "size": file.size}
+            for file in self.artifacts
         ]
-        own: dict[str, Json] = {"format": FORMAT, "version": str(self.version)}
-        return encode({**self.fields, **own, "artifacts": artifacts})
+        header: dict[str, Json] = {"format": FORMAT, "version": str(self.version)}
+        return encode({**self.fields, **header, "artifacts": artifacts})
 
     @property
     def digest(self) -> str:
@@ -123,11 +124,11 @@ class Manifest:
 
     @property
     def flavors(self) -> tuple[str, ...]:
-        """The flavors of the release for x86-64, the default one first if it has that."""
+        """The flavors of the release for x86-64, with lean first if the release has it."""
         suffix = f"-{Kind.SLOT}"
         kinds = sorted(artifact.kind for artifact in self.artifacts)
         others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
-        # With the lean flavor, another flavor's artifacts have twins of the plain kind.
+        # Only lean's kinds have no prefix, so a pair such as `metal-slot` and `slot` reveals lean.
         has_twins = any(f"{other}-{kind}" in kinds for other in others for kind in kinds)
         return (LEAN, *others) if has_twins or not others else others
 
@@ -135,7 +136,7 @@ class Manifest:
     def architectures(self) -> tuple[str, ...]:
         """The architectures of the release, x86-64 first."""
         prefix = f"{Kind.SLOT}-"
-        kinds = sorted(each.kind for each in self.artifacts if each.kind.startswith(prefix))
+        kinds = sorted(file.kind for file in self.artifacts if file.kind.startswith(prefix))
         return (architectures.DEFAULT.name, *(kind.removeprefix(prefix) for kind in kinds))
 
     @property
@@ -163,9 +164,9 @@ class Manifest:
         What all architectures share, such as the notes, belongs to the part for x86-64.
         """
         own = tuple(
-            replace(each, kind=variants.plain_kind(each.kind))
-            for each in self.artifacts
-            if variants.architecture_of_kind(each.kind).name == name
+            replace(file, kind=variants.plain_kind(file.kind))
+            for file in self.artifacts
+            if variants.architecture_of_kind(file.kind).name == name
         )
         return replace(self, artifacts=own)
 
@@ -296,7 +297,7 @@ def _manifest(document: dict[str, Json]) -> Manifest:
     if not isinstance(version, str) or not isinstance(artifacts, list):
         raise TypeError("version must be a string and artifacts a list")
     fields = {key: value for key, value in document.items() if key not in _RESERVED_KEYS}
-    return Manifest(parse_version(version), tuple(_artifact(each) for each in artifacts), fields)
+    return Manifest(parse_version(version), tuple(_artifact(entry) for entry in artifacts), fields)
 
 
 def _artifact(entry: Json) -> Artifact:

@@ -41,17 +41,17 @@ def complete_checks(context: click.Context, parameter: click.Parameter, prefix: 
 def complete_targets(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
     """Complete a target: a release artifact, or any target that was built on this host."""
     root = repo_root()
-    found: set[str] = set()
+    targets: set[str] = set()
     for name in brand_names(root):
         brand = load_brand(root / "os/brands" / name)
-        found.update(artifact_set(root, brand, load(root).version).targets)
+        targets.update(artifact_set(root, brand, load(root).version).targets)
     try:
-        built = json.loads((cache_dir() / "durations.json").read_text())
+        durations = json.loads((cache_dir() / "durations.json").read_text())
     except OSError, ValueError:
-        built = {}
-    return _with_prefix(
-        prefix, sorted(found | {target_address(step) for step in built if " " not in step})
-    )
+        durations = {}
+    # A key with a space, such as "RUN: seconds", is the total of a whole run and names no step.
+    built = {target_address(step) for step in durations if " " not in step}
+    return _with_prefix(prefix, sorted(targets | built))
 
 
 def _with_prefix(prefix: str, names: Iterable[str]) -> list[str]:

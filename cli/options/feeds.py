@@ -37,7 +37,7 @@ def _max_age(context: click.Context, parameter: click.Parameter, text: str | Non
 def _location(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
     if text == "":
         raise click.BadParameter("expected a URL or a path")
-    return text and settings.location(text, resolve_from_caller(Path()))
+    return None if text is None else settings.location(text, resolve_from_caller(Path()))
 
 
 _OPTIONS = (
@@ -85,8 +85,15 @@ def feed_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(function)
     def command(*args: Any, **given: Any) -> Any:
-        names = "debian_feed kernel_feed kernel_rejected max_age offline refresh_feeds python_feed"
-        flags = FeedFlags(*map(given.pop, names.split()))
+        flags = FeedFlags(
+            debian=given.pop("debian_feed"),
+            kernel=given.pop("kernel_feed"),
+            kernel_rejected=given.pop("kernel_rejected"),
+            max_age=given.pop("max_age"),
+            offline=given.pop("offline"),
+            refresh=given.pop("refresh_feeds"),
+            python=given.pop("python_feed"),
+        )
         if flags.offline and flags.refresh:
             raise click.UsageError("choose one of --offline and --refresh-feeds")
         return function(*args, feed_flags=flags, **given)
@@ -98,7 +105,7 @@ def feed_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def open_feeds(flags: FeedFlags, config: settings.Settings) -> feeds.Feeds:
-    """Return the feeds that the options or else the brand name. Raises AuditError."""
+    """Load the brand's feeds, with the options overriding its settings. Raises AuditError."""
     own = config.feeds
     chosen = replace(
         own,

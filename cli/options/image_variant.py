@@ -63,6 +63,8 @@ def flavor_of(brand: str, option: str | None = None) -> str:
     A brand that does not exist is no error here, and gets the metal flavor.
     """
     directory = repo_root() / "os/brands" / brand
-    if option or brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
-        return option or flavors.METAL
+    if option:
+        return option
+    if brand == DEFAULT_BRAND or not (directory / "brand.toml").is_file():
+        return flavors.METAL
     return load_brand(directory).main_flavor

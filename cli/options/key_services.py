@@ -35,16 +35,19 @@ def uri_option(function: _Command) -> _Command:
 
 
 def service_uri(text: str, base: Path) -> ServiceUri:
-    """Parse a URI from the command line, for a file in `base`. Raises KeysError.
+    """Parse a URI from the command line, to store it in a file in `base`. Raises KeysError.
 
-    A command's relative path starts at the caller's directory, and in the result at `base`.
+    A URI such as `command:./sign?key=acme` names a program relative to the caller's directory. In
+    the result, that path is relative to `base` if both are in the source tree, and else absolute.
     """
     uri = ServiceUri.parse(text)
-    if uri.scheme != COMMAND or "/" not in uri.path or uri.path.startswith("/"):
+    has_relative_path = "/" in uri.path and not uri.path.startswith("/")
+    if uri.scheme != COMMAND or not has_relative_path:
         return uri
     program = Path(os.path.normpath(resolve_from_caller(Path(uri.path))))
     product = assembled_product()
     if product and program.is_relative_to(product):
+        # In the source tree, a product's files are in the directory of its brand.
         program = repo_root() / BRANDS / os.environ["STRAKE_BRAND"] / program.relative_to(product)
     if not (program.is_relative_to(repo_root()) and base.is_relative_to(repo_root())):
         return replace(uri, path=str(program))

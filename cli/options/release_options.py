@@ -68,7 +68,8 @@ class RepositoryPath(CallerPath):
         self, value: Any, param: click.Parameter | None, context: click.Context | None
     ) -> Any:
         """Return the path. Raises click.BadParameter for any other URL."""
-        if is_bucket(text := str(value)):
+        text = str(value)
+        if is_bucket(text):
             try:
                 return value if isinstance(value, Path) else path_at(text)
             except BucketError as error:
@@ -102,14 +103,13 @@ def keys_option(function: _Command) -> _Command:
         shell_complete=complete_brands,
         help="The brand of the releases.  [default: strake]",
     )
-    return with_brand(
-        click.option(
-            "--keys",
-            type=CallerPath(file_okay=False),
-            envvar="STRAKE_KEYS",
-            help=f"The key directory.  [default: os/brands/BRAND/{TRUST}]",
-        )(propagate_options(function))
+    with_keys = click.option(
+        "--keys",
+        type=CallerPath(file_okay=False),
+        envvar="STRAKE_KEYS",
+        help=f"The key directory.  [default: os/brands/BRAND/{TRUST}]",
     )
+    return with_brand(with_keys(propagate_options(function)))
 
 
 def barrier_option(function: _Command) -> _Command:

@@ -14,15 +14,15 @@ from services.lib.buildkit.progress import Lines
 from services.lib.text.controls import terminal_line
 from services.lib.text.sizes import format_size
 
-_TAIL = 6
+_TAIL_LINES = 6
 
 
 @dataclass(slots=True)
 class _Row:
     step: Step
-    seen: float = field(default_factory=time.monotonic)
+    first_seen: float = field(default_factory=time.monotonic)
     tasks: dict[str, Task] = field(default_factory=dict)
-    tail: deque[str] = field(default_factory=lambda: deque(maxlen=_TAIL))
+    tail: deque[str] = field(default_factory=lambda: deque(maxlen=_TAIL_LINES))
 
 
 class TerminalProgress:
@@ -48,7 +48,8 @@ class TerminalProgress:
             case Notice():
                 self._console.print(Text(f"warning: {terminal_line(event.text)}", "yellow"))
             case Step() if event.started is not None:
-                self._rows.setdefault(event.id, _Row(event)).step = event
+                row = self._rows.setdefault(event.id, _Row(event))
+                row.step = event
             case Task() if event.step in self._rows:
                 self._rows[event.step].tasks[event.name] = event
             case Log() if event.step in self._rows:
@@ -59,7 +60,10 @@ class TerminalProgress:
         lines = [line for row in list(self._rows.values()) for line in _describe(row)]
         for line in lines:
             line.truncate(self._console.width - 1, overflow="ellipsis")
-        return Group(*(lines[1 - self._console.height :] if self._running else lines))
+        if self._running:
+            max_lines = self._console.height - 1
+            lines = lines[-max_lines:]
+        return Group(*lines)
 
 
 def _describe(row: _Row) -> list[Text]:
@@ -75,10 +79,11 @@ def _describe(row: _Row) -> list[Text]:
             outcome = "ERROR"
             style = "red"
         return [Text(f"{'CACHED' if step.cached else outcome:>8}  {name}", style)]
-    details = [
+    transfers = [
         f"{task.name} {' / '.join(format_size(n) for n in (task.current, task.total) if n)}"
         for task in list(row.tasks.values())
         if not task.done
     ]
-    below = [Text(f"{'':12}{terminal_line(line)}", "dim") for line in (*details, *row.tail.copy())]
-    return [Text(f"{time.monotonic() - row.seen:7.1f}s  {name}", "bold"), *below]
+    details = (*transfers, *row.tail.copy())
+    indented = [Text(f"{'':12}{terminal_line(line)}", "dim") for line in details]
+    return [Text(f"{time.monotonic() - row.first_seen:7.1f}s  {name}", "bold"), *indented]

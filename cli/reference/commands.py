@@ -88,18 +88,18 @@ def _with_terms(about: str, name: str) -> str:
 
 def _strake_pages(strake: click.Command) -> Iterator[tuple[str, str]]:
     """Yield a page with the help of `./strake`, and one for each of its sections."""
-    top, *helps = _click_help(strake, "./strake")
-    names = {
+    main_help, *helps = _click_help(strake, "./strake")
+    page_by_section = {
         entry.section: f"strake-{entry.section.lower().replace(' ', '-')}"
         for entry in COMMANDS.values()
     }
-    links = ", ".join(f"[{section}]({name}.md)" for section, name in names.items())
+    links = ", ".join(f"[{section}]({name}.md)" for section, name in page_by_section.items())
     about = (
         "The command is `./strake` in a clone, and `strake` if you have installed the Python"
         f" package. Each group of commands has a page: {links}."
     )
-    yield "strake", _page("./strake", _with_terms(about, "strake"), iter([top]))
-    for section, name in names.items():
+    yield "strake", _page("./strake", _with_terms(about, "strake"), iter([main_help]))
+    for section, name in page_by_section.items():
         own = ((words, text) for words, text in helps if COMMANDS[words[0]].section == section)
         yield name, _page("./strake", terms(name), own, f"./strake, {section.lower()}")
 
@@ -116,27 +116,27 @@ def _etcd_flags(root: Path) -> str:
 def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str = "") -> str:
     """Return a page with one section for each help text. The first text is the program's own."""
     parts = []
-    top = ""
+    main_help = ""
     for words, text in helps:
         if words:
             parts.append(f"## {' '.join((name, *words))}")
-        shown = _without_shared_options(text, top)
+        shown = _without_shared_options(text, main_help)
         lines = (line.expandtabs(2).rstrip() for line in shown.strip("\n").splitlines())
         parts.append("```text\n" + "\n".join(lines).rstrip() + "\n```")
-        top = top or text
+        main_help = main_help or text
     return page(f"{title or name}: commands and flags", about, *parts)
 
 
-def _without_shared_options(text: str, top: str) -> str:
-    """Remove a section such as "GLOBAL OPTIONS" from a subcommand's help, if `top` has its flags.
+def _without_shared_options(text: str, main_help: str) -> str:
+    """Remove a section such as "GLOBAL OPTIONS" from a subcommand's help.
 
-    `top` is the help of the program itself, which stands at the top of the page.
+    It is removed only if `main_help`, the help of the program itself, has all its flags.
     """
 
     def kept(section: re.Match[str]) -> str:
         title, body = section.groups()
         flags = re.findall(r"--[a-z-]+", body)
-        is_shared = "global" in title.lower() and all(flag in top for flag in flags)
+        is_shared = "global" in title.lower() and all(flag in main_help for flag in flags)
         return "" if is_shared else section[0]
 
     return _SECTION.sub(kept, text)
@@ -185,10 +185,10 @@ def _click_help(
     yield tuple(context.command_path.split()[1:]), command.get_help(context)
     if isinstance(command, click.Group):
         for child_name in command.list_commands(context):
-            found = command.get_command(context, child_name)
+            child = command.get_command(context, child_name)
             # The programs below `run` print their own help.
-            if found is not None and found.add_help_option and not found.hidden:
-                yield from _click_help(found, child_name, context)
+            if child is not None and child.add_help_option and not child.hidden:
+                yield from _click_help(child, child_name, context)
 
 
 def program_help(name: str, program: Program, env: dict[str, str], words: Words) -> str:
@@ -198,8 +198,7 @@ def program_help(name: str, program: Program, env: dict[str, str], words: Words)
 
 
 def _module_help(argv: list[str], module: str) -> str:
-    # `run_module` returns the module's globals. `and 0` turns them into the exit status 0.
-    return _output(argv, lambda: runpy.run_module(module, run_name="__main__") and 0)
+    return _output(argv, lambda: runpy.run_module(module, run_name="__main__"))
 
 
 def _launcher_help(root: Path, name: str) -> str:

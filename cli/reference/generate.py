@@ -14,23 +14,23 @@ COMMANDS = "docs/reference/commands"
 
 
 def outdated(root: Path, strake: click.Command) -> dict[str, str | None]:
-    """Return the right text of each file that lacks it, or None for a file to delete.
+    """Return the new text of each missing or outdated file, and None for each file to delete.
 
     `strake` is the root of `./strake`. Raises GenerateError.
     """
     wanted = dict(_files(root, strake))
-    found: dict[str, str | None] = {
+    changes: dict[str, str | None] = {
         path: text
         for path, text in wanted.items()
         if not (root / path).is_file() or (root / path).read_text("utf-8") != text
     }
     present = (file.relative_to(root).as_posix() for file in (root / COMMANDS).glob("*.md"))
-    return found | dict.fromkeys(path for path in present if path not in wanted)
+    return changes | dict.fromkeys(path for path in present if path not in wanted)
 
 
 def _files(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     runs = results.load(root / results.FILE)
-    written = {f"docs/{path}": each.text for path, each in pages.load(root / "docs").items()}
+    written = {f"docs/{path}": source.text for path, source in pages.load(root / "docs").items()}
     for path, text in {**written, "README.md": (root / "README.md").read_text("utf-8")}.items():
         if not path.startswith(COMMANDS):
             yield path, figures.with_current_figures(path, text, runs)

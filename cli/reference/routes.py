@@ -79,8 +79,9 @@ def _gear() -> Iterator[tuple[str, str]]:
 
 def _fleet(root: Path) -> list[tuple[str, str, str]]:
     """Read the routes from the source, because only a running fleetd constructs them."""
-    found: dict[tuple[str, str], tuple[str, str, str]] = {}
-    for file in (file for package in _FLEETD for file in sorted((root / package).rglob("*.py"))):
+    rows: dict[tuple[str, str], tuple[str, str, str]] = {}
+    files = (file for package in _FLEETD for file in sorted((root / package).rglob("*.py")))
+    for file in files:
         text = file.read_text("utf-8")
         # Skip tests, and the modules without roles, in which `Route` may be a network route.
         if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
@@ -91,20 +92,21 @@ def _fleet(root: Path) -> list[tuple[str, str, str]]:
         module = ".".join(file.relative_to(root).with_suffix("").parts)
         for method, path, role, handler in _routes_in(module, nodes):
             name = f"{ast.literal_eval(method)} {path}"
-            found[path, name] = (
+            rows[path, name] = (
                 code(name),
                 ast.unparse(role).removeprefix("Role.").lower(),
                 _purpose(name, _docstring(handler, nodes)),
             )
-    if not found:
+    if not rows:
         raise GenerateError(f"there is no route in {' or '.join(_FLEETD)}")
-    return [row for _, row in sorted(found.items())]
+    return [row for _, row in sorted(rows.items())]
 
 
 def _docstring(handler: ast.expr, nodes: list[ast.AST]) -> str | None:
     """Return the docstring of a handler, or None if it has none or cannot be found.
 
-    `nodes` are all syntax nodes of the module that names the handler.
+    `nodes` are all syntax nodes of the module that names the handler. Its functions, assignments
+    and imports are collected first, and the handler's expression is then followed through them.
     """
     functions: dict[str, str | None] = {}
     values: dict[str, ast.expr] = {}
@@ -118,7 +120,9 @@ def _docstring(handler: ast.expr, nodes: list[ast.AST]) -> str | None:
             case ast.Assign([ast.Name(name)], value):
                 values[name] = value
             case ast.ImportFrom(package, aliases):
-                imports |= {it.asname or it.name: f"{package}.{it.name}" for it in aliases}
+                imports |= {
+                    alias.asname or alias.name: f"{package}.{alias.name}" for alias in aliases
+                }
     match handler:
         case ast.Call(ast.Name("partial"), [function, *_]):
             return _docstring(function, nodes)
@@ -128,8 +132,8 @@ def _docstring(handler: ast.expr, nodes: list[ast.AST]) -> str | None:
             return functions.get(name)
         case ast.Attribute(ast.Name(owner), name):
             # The owner is an imported module, or a variable with an instance of an imported class.
-            made = values.get(owner)
-            source = ast.unparse(made.func) if isinstance(made, ast.Call) else owner
+            assigned = values.get(owner)
+            source = ast.unparse(assigned.func) if isinstance(assigned, ast.Call) else owner
             first, *rest = source.split(".")
             if first in imports:
                 return inspect.getdoc(pkgutil.resolve_name(".".join((imports[first], *rest, name))))

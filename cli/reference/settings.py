@@ -92,8 +92,8 @@ def brand_toml(root: Path) -> str:
     for name, value in texts["sample"].items():
         sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
     # Each array gets at least one row, so that the parser reads the keys of its rows.
-    top = _RecordingTable({**{name: [{"name": "a"}] for name in _ARRAYS}, **sample}, "", keys)
-    brand.read_brand(top, directory)
+    placeholder_rows = {name: [{"name": "a"}] for name in _ARRAYS}
+    brand.read_brand(_RecordingTable({**placeholder_rows, **sample}, "", keys), directory)
     _require_same("brand.toml", keys, texts["keys"])
     for key, (kind, _) in keys.items():
         if not kind:
@@ -117,6 +117,7 @@ def brand_toml(root: Path) -> str:
 def update_conf_keys() -> str:
     """Return the reference of update.conf. Raises GenerateError."""
     texts = tomllib.loads(DESCRIPTIONS.read_text("utf-8"))["update"]
+    # A row may describe several keys, whose names are separated by spaces.
     described = [key for rows in texts["keys"].values() for keys in rows for key in keys.split()]
     _require_same("update.conf", update_conf.KEYS, described)
     parts = [texts["before"]]
@@ -127,7 +128,8 @@ def update_conf_keys() -> str:
 
 
 def _require_same(file: str, known: Collection[str], described: Collection[str]) -> None:
-    for key in sorted(set(known) ^ set(described)):
+    if mismatched := set(known) ^ set(described):
+        key = min(mismatched)
         problem = "has no description" if key in known else "is described, but does not exist"
         raise GenerateError(
             f"the key {key} of {file} {problem}", "edit cli/reference/settings.toml"

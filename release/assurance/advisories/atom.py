@@ -23,6 +23,7 @@ MAX_ENTRIES = 50
 MAX_ITEMS = 100
 
 Flavors = Mapping[str, Assessment]
+"""The assessments of one release, by the name of the flavor or architecture."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,29 +47,32 @@ def render(
     """Return the feed. `releases` are newest first."""
     url = names.fixed_url(brand.channels[channel], channel, names.ATOM)
     entries = [*_of_withdrawals(brand, channel, withdrawn), *_of_releases(brand, releases)]
-    entries += _of_discoveries(brand, channel, releases) if releases else ()
-    entries.sort(key=lambda each: (each.time, each.version), reverse=True)
+    if releases:
+        entries += _of_discoveries(brand, channel, releases)
+    entries.sort(key=lambda entry: (entry.time, entry.version), reverse=True)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
     _add(feed, id=url, title=f"{brand.name} {channel}: security advisories")
     _add(feed, updated=rfc3339(now))
     _add(SubElement(feed, "author"), name=brand.vendor)
     SubElement(feed, "link", rel="self", href=url)
-    for each in entries[:MAX_ENTRIES]:
-        entry = SubElement(feed, "entry")
-        _add(entry, id=f"{url}#{each.key}", title=each.title, updated=each.time)
-        page = f"releases/{channel}/{each.version}.html#vulnerabilities"
-        page = page if each.has_page else f"index.html#{channel}"
+    for entry in entries[:MAX_ENTRIES]:
+        element = SubElement(feed, "entry")
+        _add(element, id=f"{url}#{entry.key}", title=entry.title, updated=entry.time)
+        if entry.has_page:
+            page = f"releases/{channel}/{entry.version}.html#vulnerabilities"
+        else:
+            page = f"index.html#{channel}"
         SubElement(
-            entry, "link", rel="alternate", href=f"{brand.channels[channel].rstrip('/')}/{page}"
+            element, "link", rel="alternate", href=f"{brand.channels[channel].rstrip('/')}/{page}"
         )
-        content = SubElement(entry, "content", type="xhtml")
+        content = SubElement(element, "content", type="xhtml")
         body = SubElement(content, "div", xmlns="http://www.w3.org/1999/xhtml")
-        _add(body, p=each.text)
-        if each.items:
+        _add(body, p=entry.text)
+        if entry.items:
             listing = SubElement(body, "ul")
-            for item in each.items[:MAX_ITEMS]:
+            for item in entry.items[:MAX_ITEMS]:
                 _add(listing, li=item)
-        if more := len(each.items[MAX_ITEMS:]):
+        if more := len(entry.items[MAX_ITEMS:]):
             _add(body, p=f"The VEX documents have {more:,} more, which are no more severe.")
     data: bytes = tostring(feed, "utf-8", xml_declaration=True)
     return data + b"\n"
@@ -77,31 +81,34 @@ def render(
 def _of_withdrawals(
     brand: Brand, channel: str, withdrawn: Sequence[Withdrawal]
 ) -> Iterator[_Entry]:
-    for each in withdrawn:
-        title = f"{brand.name} {each.version} was withdrawn from {channel}"
+    for withdrawal in withdrawn:
+        title = f"{brand.name} {withdrawal.version} was withdrawn from {channel}"
         text = "Machines are no longer offered it. Those that run it keep it until a newer release."
-        key = f"{each.version}-withdrawn"
-        reason = f"The reason: {printable(each.why)}"
-        yield _Entry(rfc3339(each.when), key, title, each.version, text, [reason], False)
+        key = f"{withdrawal.version}-withdrawn"
+        reason = f"The reason: {printable(withdrawal.why)}"
+        yield _Entry(
+            rfc3339(withdrawal.when), key, title, withdrawal.version, text, [reason], has_page=False
+        )
 
 
 def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Iterator[_Entry]:
-    for number, (offer, flavors) in enumerate(releases):
+    for index, (offer, flavors) in enumerate(releases):
         known = _count(_all(flavors))
         title = f"{brand.name} {offer.version} has {known}"
         fixed: list[Vulnerability] = []
         text = f"{offer.version} has {known}, in all of its flavors and extensions together."
-        for old, before in releases[number + 1 : number + 2]:
+        if index + 1 < len(releases):
+            previous, previous_flavors = releases[index + 1]
             fixed = [
-                each
-                for flavor in sorted(before.keys() & flavors.keys())
-                for each in before[flavor].vulnerabilities
-                if flavors[flavor].is_free_of(each.id, before[flavor].as_of)
+                flaw
+                for flavor in sorted(previous_flavors.keys() & flavors.keys())
+                for flaw in previous_flavors[flavor].vulnerabilities
+                if flavors[flavor].is_free_of(flaw.id, previous_flavors[flavor].as_of)
             ]
             if fixed:
                 title = f"{brand.name} {offer.version} fixes {_count(fixed)}"
-                text += f" It fixes these vulnerabilities of {old.version}:"
-        items = [_describe(each) for each in _distinct(fixed)]
+                text += f" It fixes these vulnerabilities of {previous.version}:"
+        items = [_describe(flaw) for flaw in _distinct(fixed)]
         yield _Entry(rfc3339(offer.since), str(offer.version), title, offer.version, text, items)
 
 
@@ -109,25 +116,28 @@ def _of_discoveries(
     brand: Brand, channel: str, releases: Sequence[tuple[Offer, Flavors]]
 ) -> Iterator[_Entry]:
     by_time: dict[str, list[Vulnerability]] = {}
-    for each in _distinct(each for _, flavors in releases for each in _all(flavors)):
-        by_time.setdefault(each.since, []).append(each)
+    for flaw in _distinct(flaw for _, flavors in releases for flaw in _all(flavors)):
+        by_time.setdefault(flaw.since, []).append(flaw)
     newest, current = releases[0]
 
     def status(name: str) -> str:
-        affected = sorted(flavor for flavor, each in current.items() if name in each.by_id)
+        affected = sorted(
+            flavor for flavor, assessment in current.items() if name in assessment.by_id
+        )
         if not affected:
             return f"Only releases before {newest.version} have it."
         which = "" if len(affected) == len(current) else _which(affected)
         return f"Open in {newest.version}{which}."
 
-    for time, found in by_time.items():
-        title = f"{_count(found)} published for {brand.name} {channel}"
-        items = [f"{_describe(each)} {status(each.id)}" for each in found]
+    for time, discovered in by_time.items():
+        title = f"{_count(discovered)} published for {brand.name} {channel}"
+        items = [f"{_describe(flaw)} {status(flaw.id)}" for flaw in discovered]
         text = "These vulnerabilities apply to releases of this channel, or may:"
         yield _Entry(time, time, title, newest.version, text, items)
 
 
 def _which(names: Sequence[str]) -> str:
+    """Name some variants for the end of a sentence, as in ", flavor metal, on arm64"."""
     flavors = " and ".join(
         variant.label for variant in map(variants.named, names) if variant.is_x86
     )
@@ -136,22 +146,24 @@ def _which(names: Sequence[str]) -> str:
 
 
 def _all(flavors: Flavors) -> list[Vulnerability]:
-    return [each for _, found in sorted(flavors.items()) for each in found.vulnerabilities]
+    return [
+        flaw for _, assessment in sorted(flavors.items()) for flaw in assessment.vulnerabilities
+    ]
 
 
-def _distinct(found: Iterable[Vulnerability]) -> list[Vulnerability]:
-    return most_severe_first({(each.id, each.package): each for each in found}.values())
+def _distinct(flaws: Iterable[Vulnerability]) -> list[Vulnerability]:
+    return most_severe_first({(flaw.id, flaw.package): flaw for flaw in flaws}.values())
 
 
-def _count(found: Iterable[Vulnerability]) -> str:
-    number = len({each.id for each in found})
+def _count(flaws: Iterable[Vulnerability]) -> str:
+    number = len({flaw.id for flaw in flaws})
     return f"{number:,} known {'vulnerability' if number == 1 else 'vulnerabilities'}"
 
 
-def _describe(each: Vulnerability) -> str:
-    where = "" if IMAGE in each.parts else f", only in {' and '.join(each.parts)}"
-    summary = f": {each.summary.removesuffix('.')}" if each.summary else ""
-    return f"{each.id} ({each.package}, {each.severity}{where}){summary}."
+def _describe(flaw: Vulnerability) -> str:
+    where = "" if IMAGE in flaw.parts else f", only in {' and '.join(flaw.parts)}"
+    summary = f": {flaw.summary.removesuffix('.')}" if flaw.summary else ""
+    return f"{flaw.id} ({flaw.package}, {flaw.severity}{where}){summary}."
 
 
 def _add(parent: Element, **texts: str) -> None:

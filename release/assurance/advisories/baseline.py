@@ -1,6 +1,8 @@
-"""What a repository has published that an audit must not fall behind.
+"""The published advisories and decisions with which a new audit is compared.
 
-A release at the gate has no advisories yet, so the nearest release that has some stands in.
+An audit that finds far less than is published has incomplete feeds. One whose audit.toml excuses
+more than the published decisions do is too lenient. A release that has yet to enter a channel has
+no advisories of its own, so those of the nearest release that has some are used.
 """
 
 import datetime
@@ -34,13 +36,14 @@ class AuditBaseline:
     @classmethod
     def read(cls, session: Session, version: Version) -> AuditBaseline:
         """Read the baseline for a version, which need not be published. Raises TrustError."""
-        lists: dict[str, dict[Version, Target]] = {}
+        lists_by_variant: dict[str, dict[Version, Target]] = {}
         for name in session.channel_names():
             for target in session.supplement(name, VULNERABILITIES).values():
                 about = custom_fields(target.custom)
-                lists.setdefault(about["flavor"], {})[parse_version(about["version"])] = target
+                targets = lists_by_variant.setdefault(about["flavor"], {})
+                targets[parse_version(about["version"])] = target
         advised = {}
-        for variant, targets in lists.items():
+        for variant, targets in lists_by_variant.items():
             nearest = max((other for other in targets if other <= version), default=min(targets))
             data = session.read(targets[nearest])
             advised[variant] = nearest, vulnerabilities.decode(data, targets[nearest].path)
@@ -64,7 +67,8 @@ class AuditBaseline:
             "current": self.decisions.current,
             "retracted": sorted(self.decisions.retracted),
             "advised": {
-                name: (str(v), found.encode().hex()) for name, (v, found) in self.advised.items()
+                variant: (str(version), assessment.encode().hex())
+                for variant, (version, assessment) in self.advised.items()
             },
         }
         files.write(directory / _FILE, json.dumps(saved).encode())

@@ -40,8 +40,8 @@ def title(brand: Brand, version: object, flavor: str) -> str:
 
 def document(brand: Brand, draft: Draft, revisions: Sequence[str]) -> dict[str, object]:
     """Return the document about one flavor of a release. `revisions` has the time of each one."""
-    products = sorted({product for each in draft.statements for product in each.products})
-    ids = {product.purl: f"P{number}" for number, product in enumerate(products, 1)}
+    products = sorted({product for statement in draft.statements for product in statement.products})
+    product_ids = {product.purl: f"P{number}" for number, product in enumerate(products, 1)}
     about = "The status of known vulnerabilities in the release's packages, extensions and toolbox."
     history = [
         {"number": str(number), "date": time, "summary": "Updated" if number > 1 else "Published"}
@@ -73,48 +73,52 @@ def document(brand: Brand, draft: Draft, revisions: Sequence[str]) -> dict[str, 
     }
     if not products:
         return {"document": header}
-    named = {
-        ids[each.purl]: {
-            "product_id": ids[each.purl],
-            "name": f"{each.name} in {brand.name} {draft.version} ({draft.flavor})",
-            "product_identification_helper": {"purl": each.purl},
+    product_names = {
+        product_ids[product.purl]: {
+            "product_id": product_ids[product.purl],
+            "name": f"{product.name} in {brand.name} {draft.version} ({draft.flavor})",
+            "product_identification_helper": {"purl": product.purl},
         }
-        for each in products
+        for product in products
     }
-    by_id = groupby(draft.statements, lambda each: each.id)
+    by_id = groupby(draft.statements, lambda statement: statement.id)
     return {
         "document": header,
-        "product_tree": {"full_product_names": list(named.values())},
-        "vulnerabilities": [_vulnerability(name, list(found), ids) for name, found in by_id],
+        "product_tree": {"full_product_names": list(product_names.values())},
+        "vulnerabilities": [
+            _vulnerability(name, list(group), product_ids) for name, group in by_id
+        ],
     }
 
 
 def _vulnerability(
-    name: str, statements: Sequence[Statement], ids: Mapping[str, str]
+    name: str, statements: Sequence[Statement], product_ids: Mapping[str, str]
 ) -> dict[str, object]:
     status: dict[str, list[str]] = {}
     flags = []
     threats = []
     remediations = []
     details = {}
-    for each in statements:
-        products = [ids[product.purl] for product in each.products]
-        status.setdefault(_STATUSES[each.verdict], []).extend(products)
+    for statement in statements:
+        products = [product_ids[product.purl] for product in statement.products]
+        status.setdefault(_STATUSES[statement.verdict], []).extend(products)
         scope = {"product_ids": products}
-        reason = markdown.escape(each.reason)
-        if each.verdict is Verdict.NOT_AFFECTED:
-            flags += [{"label": each.justification, **scope}] if each.justification else []
-            threats += [{"category": "impact", "details": reason, **scope}] if reason else []
+        reason = markdown.escape(statement.reason)
+        if statement.verdict is Verdict.NOT_AFFECTED:
+            if statement.justification:
+                flags.append({"label": statement.justification, **scope})
+            if reason:
+                threats.append({"category": "impact", "details": reason, **scope})
         elif reason:
             details[reason] = {"category": "details", "text": reason}
-        if each.verdict is Verdict.AFFECTED:
-            category = "vendor_fix" if each.fixed_in else "none_available"
-            action = markdown.escape(each.action)
+        if statement.verdict is Verdict.AFFECTED:
+            category = "vendor_fix" if statement.fixed_in else "none_available"
+            action = markdown.escape(statement.action)
             remediations.append({"category": category, "details": action, **scope})
     summary = markdown.escape(statements[0].summary) or "The feeds have no description."
     system = "Debian Security Tracker" if name.startswith("TEMP-") else "OSV"
     other_id = [{"system_name": system, "text": name}]
-    found: dict[str, object] = {
+    fields: dict[str, object] = {
         **({"cve": name} if _CVE.fullmatch(name) else {"ids": other_id}),
         "notes": [{"category": "description", "text": summary}, *details.values()],
         "product_status": status,
@@ -122,7 +126,7 @@ def _vulnerability(
         "threats": threats,
         "remediations": remediations,
     }
-    return {key: value for key, value in found.items() if value}
+    return {key: value for key, value in fields.items() if value}
 
 
 def feed(

@@ -56,6 +56,7 @@ There is a limit because each machine downloads the TUF role that names all list
 _MIN_VANISHED = 3
 """Fewer vanished vulnerabilities than this do not make a feed seem incomplete. See `shrinkage`."""
 _FORCE = "pass --force to publish what these feeds say"
+_EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +123,8 @@ def publish(
                 lists[name].put(listing)
                 for file in files:
                     documents[name].put(file)
-            outcomes.append(Outcome(draft, offering, int(files[0].fields["revision"]), changed))
+            revision = int(files[0].fields["revision"])
+            outcomes.append(Outcome(draft, offering, revision, changed))
         for name, channel in offered.items():
             _drop_old(channel, documents[name], lists[name])
             for file in _feeds(store, brand, channel, documents[name], lists[name], now):
@@ -271,14 +273,14 @@ def _documents(
     identifier = names.document_id(brand.id, draft.version, draft.flavor)
     file_names = names.openvex(identifier), names.csaf(identifier)
     # The digest covers the documents with a fixed date and revision, so only real changes alter it.
-    undated = [openvex.document(brand, draft, 0, _NEVER), csaf.document(brand, draft, [""])]
+    undated = [openvex.document(brand, draft, 0, _EPOCH), csaf.document(brand, draft, [""])]
     content_digest = hashlib.sha256(_encode(undated)).hexdigest()[:32]
     # For each channel that has both documents, their pair: (OpenVEX, CSAF).
-    published = {
-        channel: [files[name] for name in file_names]
-        for channel in state.channel_names()
-        if (files := supplements.listed(state, channel, ADVISORIES)).keys() >= set(file_names)
-    }
+    published = {}
+    for channel in state.channel_names():
+        files = supplements.listed(state, channel, ADVISORIES)
+        if all(name in files for name in file_names):
+            published[channel] = [files[name] for name in file_names]
     lowest_revision = max(
         (_revision(published[name]) for name in channels if name in published), default=0
     )
@@ -289,19 +291,18 @@ def _documents(
             texts = [supplements.read(store, file) or b"" for file in pair]
             if all(texts):
                 return _files(file_names, texts, draft.version, fields), False
-    times = [*(_history(store, newest_first[0]) if newest_first else ()), rfc3339(now)]
+    earlier_times = _history(store, newest_first[0]) if newest_first else []
+    times = [*earlier_times, rfc3339(now)]
     made = [openvex.document(brand, draft, len(times), now), csaf.document(brand, draft, times)]
     fields = {
         "flavor": draft.flavor,
         "id": identifier,
         "content": content_digest,
         "revision": len(times),
+        "published": times[0],
+        "updated": times[-1],
     }
-    fields |= {"published": times[0], "updated": times[-1]}
     return _files(file_names, [_encode(document) for document in made], draft.version, fields), True
-
-
-_NEVER = datetime.datetime.fromtimestamp(0, datetime.UTC)
 
 
 def _files(

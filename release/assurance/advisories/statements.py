@@ -98,22 +98,25 @@ def drafts(reports: Iterable[Report], now: datetime.datetime) -> list[Draft]:
     Raises:
         AuditError: a finding has an ID that readers would refuse.
     """
-    found: list[Draft] = []
-    earlier: set[str] = set()
+    all_drafts: list[Draft] = []
+    earlier_ids: set[str] = set()
     for report in reports:
         assessment = _assessment(report, now)
-        statements = tuple(_statements(report, earlier))
+        statements = tuple(_statements(report, earlier_ids))
         of_wheels = (finding for finding in report.findings if finding.source.startswith(PYPI))
         python_ids = frozenset(_listed_id(name) for finding in of_wheels for name in finding.ids)
         version = parse_version(report.version)
-        found.append(Draft(version, report.flavor, assessment, statements, python_ids))
-        earlier |= assessment.by_id.keys()
-    return [_with_fixes(each, found) for each in found]
+        all_drafts.append(Draft(version, report.flavor, assessment, statements, python_ids))
+        earlier_ids |= assessment.by_id.keys()
+    return [_with_fixes(draft, all_drafts) for draft in all_drafts]
 
 
 def with_first_times(assessment: Assessment, first: Mapping[str, str]) -> Assessment:
     """Return an assessment in which the IDs that were published before keep their time."""
-    entries = (replace(e, since=first.get(e.id, e.since)) for e in assessment.vulnerabilities)
+    entries = (
+        replace(entry, since=first.get(entry.id, entry.since))
+        for entry in assessment.vulnerabilities
+    )
     return replace(assessment, vulnerabilities=tuple(entries))
 
 
@@ -123,31 +126,31 @@ def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
     Scanners have Debian's data, so the many thousands of findings that it alone clears are left
     out, unless an earlier release had the vulnerability.
     """
-    news = {
-        each.id
-        for each in report.findings
-        if each.status.applies or each.basis is not Basis.DEBIAN or each.id in earlier
+    stated_ids = {
+        finding.id
+        for finding in report.findings
+        if finding.status.applies or finding.basis is not Basis.DEBIAN or finding.id in earlier
     }
-    chosen = by_product(each for each in report.findings if each.id in news)
+    chosen = by_product(finding for finding in report.findings if finding.id in stated_ids)
     purls: dict[Finding, set[str]] = {}
     for (_, purl), finding in chosen.items():
         purls.setdefault(finding, set()).add(purl)
     for finding in sorted(purls, key=lambda each: (each.id, each.source, each.source_version)):
-        labels = {
-            each.code_purl: f"{finding.source} {finding.source_version}"
-            for each in finding.binaries
-        }
-        labels |= {each.purl: f"{each.name} {each.version}" for each in finding.binaries}
+        # A purl names either a binary package, or the code that is statically linked into one.
+        source_label = f"{finding.source} {finding.source_version}"
+        labels = {binary.code_purl: source_label for binary in finding.binaries}
+        labels |= {binary.purl: f"{binary.name} {binary.version}" for binary in finding.binaries}
         products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls[finding])
         fix = finding.fixed_version if finding.status.applies else ""
-        own_words = finding.evidence if finding.basis is Basis.DECISION else ""
+        # The reason that the vendor has given for a decision does not count towards the limit.
+        vendor_reason = finding.evidence if finding.basis is Basis.DECISION else ""
         yield Statement(
             finding.id,
             _verdict(finding),
             tuple(sorted(products)),
             _line(finding.summary, _MAX_STATEMENT_TEXT),
             finding.justification,
-            _line(_reason(finding), _MAX_STATEMENT_TEXT + len(own_words)),
+            _line(_reason(finding), _MAX_STATEMENT_TEXT + len(vendor_reason)),
             _line(f"{finding.source} {fix}", MAX_TEXT) if fix else "",
         )
 
@@ -159,25 +162,32 @@ def _verdict(finding: Finding) -> Verdict:
 
 
 def _reason(finding: Finding) -> str:
-    carriers = ", ".join(each.name for each in finding.binaries if each.static)
+    carriers = ", ".join(binary.name for binary in finding.binaries if binary.static)
     parts = (
         "The vendor ships it knowingly:" if finding.accepted else "",
         finding.evidence,
         finding.note,
         f"The code of {finding.source} is linked into {carriers}." if carriers else "",
     )
-    return " ".join(each if each[-1] in ".:" else f"{each}." for each in parts if each)
+    return " ".join(part if part.endswith((".", ":")) else f"{part}." for part in parts if part)
 
 
 def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
-    later = [e for e in all_drafts if e.flavor == draft.flavor and e.version > draft.version]
+    """Set `fixed_in` of each affected statement to the first later release that is free of it."""
+    later = [
+        other
+        for other in all_drafts
+        if other.flavor == draft.flavor and other.version > draft.version
+    ]
 
     def completed(statement: Statement) -> Statement:
         if statement.verdict is not Verdict.AFFECTED:
             return statement
         name = _listed_id(statement.id)
-        free = (successor.version for successor in later if name not in successor.assessment.by_id)
-        return replace(statement, fixed_in=min(free, default=None))
+        fixed_versions = (
+            successor.version for successor in later if name not in successor.assessment.by_id
+        )
+        return replace(statement, fixed_in=min(fixed_versions, default=None))
 
     return replace(draft, statements=tuple(map(completed, draft.statements)))
 
@@ -203,9 +213,8 @@ def _assessment(report: Report, now: datetime.datetime) -> Assessment:
             tuple(sorted(parts.union(other.parts if other else ()))),
             _line(_reason(finding), MAX_TEXT),
         )
-    cleared = {_listed_id(finding.id) for finding in report.findings} - {
-        name for name, _ in entries
-    }
+    open_ids = {name for name, _ in entries}
+    cleared = {_listed_id(finding.id) for finding in report.findings} - open_ids
     return Assessment(
         min([now, *(feed.date for feed in report.feeds)]).replace(microsecond=0),
         tuple(most_severe_first(entries.values())),
@@ -215,7 +224,10 @@ def _assessment(report: Report, now: datetime.datetime) -> Assessment:
 
 
 def _listed_id(name: str) -> str:
-    """Return an ID for machines, which refuse a list if one is not three parts in uppercase."""
+    """Return an ID in the form that machines accept, which has three parts in uppercase.
+
+    So `GHSA-aaaa-bbbb-cccc` becomes `GHSA-AAAA-BBBBCCCC`.
+    """
     if not name.startswith("GHSA-"):
         return name
     start, _, end = name.upper().rpartition("-")

@@ -1,7 +1,7 @@
 """Compare the contents of a release with the feeds and the vendor's decisions. This is pure.
 
-The kernel has two sources of truth. Where they disagree, a vulnerability stays open, unless one
-of them names a fix that this kernel certainly has.
+Both Debian's feed and the kernel's own CVE records cover the kernel. Where they disagree, a
+vulnerability stays open, unless one of them names a fix that this kernel certainly has.
 """
 
 import datetime
@@ -41,20 +41,25 @@ def assess(
         AuditError: the Debian feed does not cover the release.
     """
     _require(feeds, contents.debian)
-    current: dict[tuple[str, str], list[Decision]] = {}
-    for each in decisions:
-        if not each.has_expired(today) and each.covers(variants.named(contents.flavor)):
-            current.setdefault((each.id, each.package), []).append(each)
+    in_force: dict[tuple[str, str], list[Decision]] = {}
+    for decision in decisions:
+        if not decision.has_expired(today) and decision.covers(variants.named(contents.flavor)):
+            in_force.setdefault((decision.id, decision.package), []).append(decision)
     findings: list[Finding] = []
     undecided = list(_of_feeds(contents, feeds))
-    uses = Counter((name, finding.source) for finding in undecided for name in finding.aliases)
+    alias_counts = Counter(
+        (name, finding.source) for finding in undecided for name in finding.aliases
+    )
     for finding in undecided:
         # An alias of several vulnerabilities does not say which one the vendor has examined.
         names = [
-            name for name in finding.ids if name == finding.id or uses[name, finding.source] == 1
+            name
+            for name in finding.ids
+            if name == finding.id or alias_counts[name, finding.source] == 1
         ]
-        if own := [entry for name in names for entry in current.get((name, finding.source), ())]:
-            findings += _decided(finding, own)
+        matching = [entry for name in names for entry in in_force.get((name, finding.source), ())]
+        if matching:
+            findings += _decided(finding, matching)
         else:
             findings.append(finding)
     findings.sort(key=lambda each: (each.source, each.id))
@@ -72,11 +77,13 @@ def fixed_between(feeds: Feeds, release: str, source: str, old: str, new: str) -
 
     def findings(version: str) -> Iterator[Finding]:
         package = Source(source, version, (), kernel=source == LINUX)
-        of_source = _of_kernel if package.kernel else _of_package
-        return of_source(package, Contents("", "", release, (package,)), feeds)
+        find = _of_kernel if package.kernel else _of_package
+        return find(package, Contents("", "", release, (package,)), feeds)
 
-    before = {each.id for each in findings(old) if each.status.applies}
-    return tuple(sorted(before & {each.id for each in findings(new) if not each.status.applies}))
+    before = {finding.id for finding in findings(old) if finding.status.applies}
+    return tuple(
+        sorted(before & {finding.id for finding in findings(new) if not finding.status.applies})
+    )
 
 
 def idle_decisions(
@@ -84,17 +91,17 @@ def idle_decisions(
 ) -> Iterator[str]:
     """Yield a sentence for each decision that has changed none of the reports."""
     decided = {
-        (name, each.source, each.evidence)
+        (name, finding.source, finding.evidence)
         for report in reports
-        for each in report.findings
-        if each.basis is Basis.DECISION
-        for name in each.ids
+        for finding in report.findings
+        if finding.basis is Basis.DECISION
+        for name in finding.ids
     }
-    for each in decisions:
-        what = f"The decision about {each.id} in {each.package}"
-        if each.has_expired(today):
-            yield f"{what} expired on {each.expires}, and no longer counts."
-        elif (each.id, each.package, each.reason) not in decided:
+    for decision in decisions:
+        what = f"The decision about {decision.id} in {decision.package}"
+        if decision.has_expired(today):
+            yield f"{what} expired on {decision.expires}, and no longer counts."
+        elif (decision.id, decision.package, decision.reason) not in decided:
             yield f"{what} changes no finding. Is it fixed, or has its source package another name?"
 
 
@@ -120,8 +127,8 @@ def _require(feeds: Feeds, release: str) -> None:
 
 def _of_feeds(contents: Contents, feeds: Feeds) -> Iterator[Finding]:
     for source in contents.sources:
-        of_source = _of_kernel if source.kernel else _of_package
-        yield from of_source(source, contents, feeds)
+        find = _of_kernel if source.kernel else _of_package
+        yield from find(source, contents, feeds)
     if feeds.of_python:
         for wheel in contents.wheels:
             yield from pypi.findings(feeds.of_python, wheel)
@@ -187,15 +194,15 @@ def _by_record(
     record: kernel.Record,
     verdict: kernel.Verdict,
     of_debian: debian.Verdict | None,
-    is_debians: bool,
+    is_debian_kernel: bool,
 ) -> Finding | None:
     """Return the finding by the kernel's own record, or None if Debian's verdict counts."""
     note = ""
     if verdict.status is Status.NOT_AFFECTED:
         return None
     if of_debian is not None:
-        is_agreed = not (verdict.status.applies or of_debian.status.applies)
-        if is_agreed or of_debian.status is Status.FIXABLE:
+        both_clear_it = not (verdict.status.applies or of_debian.status.applies)
+        if both_clear_it or of_debian.status is Status.FIXABLE:
             return None
         if verdict.status is Status.OPEN and of_debian.status is Status.FIXED:
             # Within a series, Debian adds fixes of its own. An older one may have been lost.
@@ -205,7 +212,7 @@ def _by_record(
                 return None
             note = f"Debian lists it as fixed in {of_debian.fixed_version}, but the kernel does not"
         elif verdict.status is Status.OPEN and of_debian.status is Status.NOT_AFFECTED:
-            if is_debians:
+            if is_debian_kernel:
                 return None
             note = "Debian's own kernel is not affected, but this one has other options"
     if verdict.status is Status.OPEN and verdict.fixed_version:
@@ -240,30 +247,31 @@ def _examined(
     finding = replace(finding, severity=severity, summary=summary, note=note)
     if record is None or contents.kernel_inputs is None:
         return finding
-    found = evidence.examine(record.files, contents.kernel_inputs)
-    if found.use is not evidence.Use.NOT_BUILT:
-        return replace(finding, evidence=found.text)
+    examined = evidence.examine(record.files, contents.kernel_inputs)
+    if examined.use is not evidence.Use.NOT_BUILT:
+        return replace(finding, evidence=examined.text)
     return replace(
         finding,
         status=Status.NOT_AFFECTED,
         basis=Basis.BUILD,
         justification=_NOT_PRESENT,
-        evidence=found.text,
+        evidence=examined.text,
         undetermined=False,
     )
 
 
 def _decided(finding: Finding, decisions: Iterable[Decision]) -> Iterator[Finding]:
     """Apply decisions. One that names only some of the binaries splits the finding."""
-    left = finding.binaries
+    undecided = finding.binaries
     for decision in sorted(decisions, key=lambda ruling: _PRECEDENCE.index(ruling.status)):
-        chosen = tuple(each for each in left if each.name in (decision.binaries or (each.name,)))
-        is_in_scope = finding.source_version in (decision.versions or (finding.source_version,))
+        named = decision.binaries
+        chosen = tuple(binary for binary in undecided if not named or binary.name in named)
+        is_in_scope = not decision.versions or finding.source_version in decision.versions
         if chosen and is_in_scope and (changed := _ruled(finding, decision)):
             yield replace(changed, binaries=chosen, basis=Basis.DECISION, evidence=decision.reason)
-            left = tuple(each for each in left if each not in chosen)
-    if left:
-        yield replace(finding, binaries=left)
+            undecided = tuple(binary for binary in undecided if binary not in chosen)
+    if undecided:
+        yield replace(finding, binaries=undecided)
 
 
 def _ruled(finding: Finding, decision: Decision) -> Finding | None:
@@ -288,11 +296,13 @@ def _ruled(finding: Finding, decision: Decision) -> Finding | None:
 
 def _outdated_records(contents: Contents, feeds: Feeds) -> Iterator[str]:
     """Notice an old kernel feed by its content, because copying it renews its files' times."""
-    for ours in sorted({kernel.upstream_version(s.version) for s in contents.sources if s.kernel}):
-        fixes = {each.fixed_version for each in feeds.kernel_verdicts(ours).values()}
-        in_series = (each for each in fixes if kernel.is_same_series(each, ours))
+    kernels = (source for source in contents.sources if source.kernel)
+    for ours in sorted({kernel.upstream_version(source.version) for source in kernels}):
+        fixes = {verdict.fixed_version for verdict in feeds.kernel_verdicts(ours).values()}
+        in_series = (version for version in fixes if kernel.is_same_series(version, ours))
         newest = max(in_series, key=kernel.key, default=ours)
-        if kernel.key(ours)[2] - kernel.key(newest)[2] > _MAX_LAG:
+        releases_behind = kernel.key(ours)[2] - kernel.key(newest)[2]  # Z of the version X.Y.Z
+        if releases_behind > _MAX_LAG:
             yield (
                 f"The kernel feed names no fix after Linux {newest}, but this kernel is {ours}. "
                 "So the feed is old or incomplete, and newer vulnerabilities are missing."
@@ -320,7 +330,7 @@ def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:
         and not feeds.entries(contents.debian, source.name)
         and any(feeds.entries(release, source.name) for release in others)
     }
-    if removed and any(each.format == debian.TRACKER for each in feeds.info):
+    if removed and any(feed.format == debian.TRACKER for feed in feeds.info):
         yield (
             f"Debian tracks these source packages only for other releases than {contents.debian}, "
             f"so they are not audited: {', '.join(sorted(removed))}."

@@ -41,6 +41,7 @@ SYSTEM_KIND = "sbom-cyclonedx"
 PART_KINDS = ("sysext-cyclonedx", "toolbox-cyclonedx", "container-cyclonedx")
 
 _CARRIED = "container-cyclonedx"
+"""The kind of the SBOM of a container image that the system carries."""
 _PURL = re.compile(r"pkg:deb/debian/([^@]+)@([^?]+)(?:\?(.*))?")
 _WHEEL = re.compile(r"pkg:pypi/([a-z0-9-]+)@([\w.!+%-]+)", re.ASCII)
 
@@ -77,16 +78,17 @@ def of_release(manifest: Manifest, read: Read, only: Sequence[str] = ()) -> tupl
     Raises:
         AuditError: an SBOM is missing or malformed, or differs from the manifest.
     """
-    chosen = [each for each in manifest.variants if each.name in (only or (each.name,))]
+    chosen = [variant for variant in manifest.variants if not only or variant.name in only]
     found: list[Contents] = []
-    for base in dict.fromkeys(each.base for each in chosen):
+    # The variants of one architecture share its parts: extensions, toolbox and container images.
+    for base in dict.fromkeys(variant.base for variant in chosen):
         release = _Release(manifest.of_architecture(base.architecture.name), read, base)
         parts = {
-            (each.kind, release.part_name(each)): release.sbom(each)
-            for each in release.manifest.artifacts
-            if each.kind in PART_KINDS
+            (artifact.kind, release.part_name(artifact)): release.sbom(artifact)
+            for artifact in release.manifest.artifacts
+            if artifact.kind in PART_KINDS
         }
-        found += (release.contents(each, parts) for each in chosen if each.base == base)
+        found += (release.contents(variant, parts) for variant in chosen if variant.base == base)
     return tuple(found)
 
 
@@ -145,7 +147,7 @@ class _Release:
         if (artifact := self._find(SYSTEM_KIND, variant)) is None:
             raise AuditError(f"{version} has no SBOM of its {variant.title}")
         system = self.sbom(artifact, self._source_versions)
-        if not system.debian or not any(each.is_kernel for each in system.packages):
+        if not system.debian or not any(package.is_kernel for package in system.packages):
             raise AuditError(
                 f"{artifact.name} does not name both its Debian release and its kernel"
             )
@@ -183,7 +185,9 @@ class _Release:
     def _gaps(self, system: _Sbom, parts: Mapping[tuple[str, str], _Sbom]) -> Iterator[str]:
         described = {name for _, name in parts}
         shipped = (
-            each for each in self.manifest.artifacts if each.kind in (Kind.SYSEXT, "toolbox")
+            artifact
+            for artifact in self.manifest.artifacts
+            if artifact.kind in (Kind.SYSEXT, "toolbox")
         )
         if missing := sorted(set(map(self.part_name, shipped)) - described):
             yield f"These parts have no SBOM, so they are not audited: {', '.join(missing)}."
@@ -232,7 +236,9 @@ class _Release:
 
     def _find(self, kind: str, variant: Variant) -> Artifact | None:
         wanted = variants.plain_kind(variant.kind(kind))
-        return next((each for each in self.manifest.artifacts if each.kind == wanted), None)
+        return next(
+            (artifact for artifact in self.manifest.artifacts if artifact.kind == wanted), None
+        )
 
     def _checked(self, artifact: Artifact) -> bytes:
         if artifact.size > MAX_SBOM:
@@ -246,10 +252,13 @@ class _Release:
 
 
 def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _Sbom:
-    sbom = _Sbom(cyclonedx.LISTS_STATIC in _properties(document.get("metadata", {})))
-    components = {each["bom-ref"]: each for each in document["components"]}
-    links = {each["ref"]: each["dependsOn"] for each in document.get("dependencies", ())}
-    has_sources = any(cyclonedx.SOURCE_VERSION in _properties(each) for each in components.values())
+    """Read a CycloneDX document. The start of a `bom-ref`, as in `package/…`, gives its role."""
+    sbom = _Sbom(lists_static=cyclonedx.LISTS_STATIC in _properties(document.get("metadata", {})))
+    components = {entry["bom-ref"]: entry for entry in document["components"]}
+    dependencies = {entry["ref"]: entry["dependsOn"] for entry in document.get("dependencies", ())}
+    has_sources = any(
+        cyclonedx.SOURCE_VERSION in _properties(entry) for entry in components.values()
+    )
     versions = {} if has_sources else source_versions()
     for ref, component in components.items():
         role = ref.partition("/")[0]
@@ -273,11 +282,13 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
             if not kernel.upstream_version(sbom.packages[-1].version):
                 raise ValueError("the kernel's version is unreadable")
         elif role == "package":
-            own = _package(component, versions)
-            sbom.packages.append(own)
-            sbom.packages += _linked(own.binary, (components[each] for each in links.get(ref, ())))
-            if own.binary.name == "base-files" and not has_sources:
-                sbom.debian = str(int(own.version.partition(".")[0]))
+            package = _package(component, versions)
+            sbom.packages.append(package)
+            sbom.packages += _linked(
+                package.binary, (components[entry] for entry in dependencies.get(ref, ()))
+            )
+            if package.binary.name == "base-files" and not has_sources:
+                sbom.debian = str(int(package.version.partition(".")[0]))
     return sbom
 
 
@@ -289,15 +300,24 @@ def _package(component: Any, source_versions: Mapping[str, str]) -> _Package:
         raise ValueError("not the purl of a Debian package")
     name = unquote(match[1])
     version = unquote(match[2])
-    source, _, at = parse_qs(match[3] or "").get("upstream", [name])[0].partition("@")
+    # The purl's query may name the source package, as in `upstream=SOURCE@VERSION`.
+    upstream = parse_qs(match[3] or "").get("upstream", [name])[0]
+    source, _, upstream_version = upstream.partition("@")
     source = properties.get(cyclonedx.SOURCE_NAME, source)
-    at = properties.get(cyclonedx.SOURCE_VERSION) or at or source_versions.get(name, version)
+    source_version = (
+        properties.get(cyclonedx.SOURCE_VERSION)
+        or upstream_version
+        or source_versions.get(name, version)
+    )
     if not f"{name}{version}{source}{purl}".isprintable():
         raise ValueError("a name has a control character")
-    return _Package(source, debian_version.Version(at).text, Binary(name, version, purl))
+    return _Package(
+        source, debian_version.Version(source_version).text, Binary(name, version, purl)
+    )
 
 
 def _linked(binary: Binary, dependencies: Iterator[Any]) -> Iterator[_Package]:
+    """Yield the code of other source packages that a binary package contains."""
     for component in dependencies:
         role = component["bom-ref"].partition("/")[0]
         if role == "static":
@@ -317,11 +337,14 @@ def _sources(sboms: Mapping[tuple[str, str], _Sbom]) -> tuple[Source, ...]:
     for (kind, part), sbom in sboms.items():
         if kind == _CARRIED and not sbom.debian:
             continue
-        for each in sbom.packages:
+        for package in sbom.packages:
             release = sbom.debian if kind == _CARRIED else ""
-            source = Source(each.source, each.version, (), each.is_kernel, release)
-            groups[source, each.binary.static].setdefault(each.binary, []).append(part)
-    return tuple(
-        replace(source, binaries=tuple(sorted(replace(b, parts=tuple(p)) for b, p in own.items())))
-        for (source, _), own in sorted(groups.items(), key=lambda item: item[0])
-    )
+            source = Source(package.source, package.version, (), package.is_kernel, release)
+            groups[source, package.binary.static].setdefault(package.binary, []).append(part)
+    sources = []
+    for (source, _), parts_by_binary in sorted(groups.items(), key=lambda item: item[0]):
+        binaries = (
+            replace(binary, parts=tuple(parts)) for binary, parts in parts_by_binary.items()
+        )
+        sources.append(replace(source, binaries=tuple(sorted(binaries))))
+    return tuple(sources)

@@ -22,6 +22,7 @@ OSV = "osv"
 RELEASES = {"bullseye": "11", "bookworm": "12", "trixie": "13", "forky": "14", "duke": "15"}
 
 _TRACKER_START = re.compile(r'\{\s*"(?!database_specific"|containers"|cveMetadata")[^"]*"\s*:\s*\{')
+"""The tracker's export begins like `{"apt": {`. The excluded keys begin other formats."""
 _ECOSYSTEM = re.compile(r"Debian:([0-9]{1,3})")
 _URGENCIES = ("unimportant", "low", "medium", "high")
 _NO_ADVISORY = {
@@ -31,6 +32,7 @@ _NO_ADVISORY = {
 
 Range = Sequence[str]
 """The first affected version, the first fixed one and the last affected one. Each may be empty."""
+_ALL_VERSIONS: Range = ("", "", "")
 
 
 class Entry(NamedTuple):
@@ -92,15 +94,17 @@ def entries(reduced: ReducedFeed, release: str, source: str) -> list[Entry]:
 def judge(entry: Entry, version: str) -> Verdict:
     """Return the status of a source version."""
     ours = _version(version)
-    passed = ""
-    for introduced, fixed, last in entry.ranges:
+    included_fix = ""
+    for introduced, fixed, last_affected in entry.ranges:
         if introduced and ours < _version(introduced):
             continue
         if fixed and not ours < _version(fixed):
-            passed = fixed
-        elif not (last and _version(last) < ours):
+            included_fix = fixed
+            continue
+        is_past_range = last_affected and _version(last_affected) < ours
+        if not is_past_range:
             return Verdict(Status.FIXABLE if fixed else Status.OPEN, fixed)
-    return Verdict(Status.FIXED, passed) if passed else Verdict(Status.NOT_AFFECTED)
+    return Verdict(Status.FIXED, included_fix) if included_fix else Verdict(Status.NOT_AFFECTED)
 
 
 _version = functools.lru_cache(maxsize=1 << 15)(Version)
@@ -137,9 +141,10 @@ def _tracker_entry(name: str, summary: str, state: Any) -> Entry:
         notes.append("Debian no longer supports this package")
     if status == "undetermined":
         notes.append("Debian has not examined it yet")
+    was_never_affected = fixed == "0"
     entry = Entry(
         name,
-        [] if fixed == "0" else [("", fixed, "")],
+        [] if was_never_affected else [("", fixed, "")],
         urgency if urgency in _URGENCIES else Severity.UNRATED.value,
         summary,
         "; ".join(notes),
@@ -167,8 +172,9 @@ def _read_osv(record: Any, reducer: FeedReducer) -> None:
             if not (release := _ECOSYSTEM.fullmatch(fields.name(package, "ecosystem"))):
                 continue
             urgency = fields.name(fields.get(affected, "ecosystem_specific", dict), "urgency")
-            severity = urgency.rstrip("*") if urgency.rstrip("*") in _URGENCIES else rating.value
-            ranges = list(_osv_ranges(affected)) or [("", "", "")]
+            urgency = urgency.rstrip("*")
+            severity = urgency if urgency in _URGENCIES else rating.value
+            ranges = list(_osv_ranges(affected)) or [_ALL_VERSIONS]
             entry = Entry(name.removeprefix("DEBIAN-"), ranges, severity, summary)
             reducer.add(f"{release[1]} {fields.name(package, 'name')}", _with_valid_versions(entry))
     except MalformedError as error:
@@ -176,19 +182,21 @@ def _read_osv(record: Any, reducer: FeedReducer) -> None:
 
 
 def _osv_ranges(affected: Any) -> Iterator[Range]:
-    ranges = [
-        fields.get(each, "events", list)
-        for each in fields.get(affected, "ranges", list)
-        if fields.name(each, "type") == "ECOSYSTEM"
+    """Convert events such as `[{"introduced": "0"}, {"fixed": "1.2-1"}]` to ranges."""
+    event_lists = [
+        fields.get(version_range, "events", list)
+        for version_range in fields.get(affected, "ranges", list)
+        if fields.name(version_range, "type") == "ECOSYSTEM"
     ]
-    if not ranges:
+    if not event_lists:
         listed = map(fields.checked_name, fields.get(affected, "versions", list))
         yield from ((version, "", version) for version in listed)
-    for events in ranges:
+    for events in event_lists:
         start: str | None = None
         for kind, version in _in_order(events):
             if kind == "introduced":
-                start = ("" if version == "0" else version) if start is None else start
+                if start is None:
+                    start = "" if version == "0" else version
             elif start is not None:
                 yield (start, version, "") if kind == "fixed" else (start, "", version)
                 start = None
@@ -205,7 +213,8 @@ def _in_order(events: list[Any]) -> list[tuple[str, str]]:
         if (version := fields.name(event, kind))
     ]
     try:
-        return sorted(found, key=lambda each: (each != ("introduced", "0"), _version(each[1])))
+        # "0" stands for the very beginning, so that event comes first.
+        return sorted(found, key=lambda pair: (pair != ("introduced", "0"), _version(pair[1])))
     except ValueError:
         return found
 
@@ -213,9 +222,9 @@ def _in_order(events: list[Any]) -> list[tuple[str, str]]:
 def _with_valid_versions(entry: Entry) -> Entry:
     """Keep a vulnerability open if a version cannot be compared."""
     try:
-        for version in filter(None, (version for each in entry.ranges for version in each)):
+        for version in filter(None, (version for bounds in entry.ranges for version in bounds)):
             _version(version)
     except ValueError:
         note = "the feed names a version that is not a Debian version"
-        return entry._replace(ranges=[("", "", "")], note=note, undetermined=True)
+        return entry._replace(ranges=[_ALL_VERSIONS], note=note, undetermined=True)
     return entry

@@ -30,6 +30,8 @@ _CODECS: dict[bytes, Callable[[IO[bytes]], object]] = {
     b"BZh": bz2.open,
 }
 _ZSTD = b"\x28\xb5\x2f\xfd"
+_ZIP_MAGIC = b"PK"
+_TAR_MAGIC_FIELD = slice(257, 262)
 _MAX_TAR_READ = 16 << 20
 _EARLIEST = 946684800
 """Reproducible archives give their files an arbitrary time before the year 2000."""
@@ -97,9 +99,10 @@ def members(path: Path, wanted: Callable[[str], bool]) -> Iterator[Member]:
     with path.open("rb") as file, _decompressed(file) as stream, _damage():
         start = stream.read(tarfile.BLOCKSIZE)
         stream.seek(0)
-        if start.startswith(b"PK") and stream is file:
+        is_compressed = stream is not file
+        if start.startswith(_ZIP_MAGIC) and not is_compressed:
             yield from _zip_members(stream, wanted, budget)
-        elif start[257:262] == b"ustar":
+        elif start[_TAR_MAGIC_FIELD] == b"ustar":
             yield from _tar_members(stream, wanted, budget)
         else:
             yield Member("", budget.reader(stream))
@@ -116,7 +119,7 @@ def listing(directory: Path, wanted: Callable[[str], bool]) -> list[str]:
         children[:] = [name for name in children if not name.startswith(".")]
         inner = Path(folder).relative_to(directory)
         paths = (str(inner / name) for name in names)
-        found += (each for each in paths if wanted(each) and (directory / each).is_file())
+        found += (path for path in paths if wanted(path) and (directory / path).is_file())
         _check_count(len(found))
     return sorted(found)
 
@@ -126,8 +129,9 @@ def _zip_members(
 ) -> Iterator[Member]:
     with zipfile.ZipFile(stream) as archive:
         _check_count(len(archive.infolist()))
-        chosen = [each for each in archive.infolist() if wanted(each.filename)]
-        _Budget().take(sum(each.file_size for each in chosen))
+        chosen = [info for info in archive.infolist() if wanted(info.filename)]
+        # Refuse a declared size that is too large at once. `budget` counts what is really read.
+        _Budget().take(sum(info.file_size for info in chosen))
         for entry in chosen:
             if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
                 raise MalformedError("the zip archive uses another compression than deflate")
@@ -141,16 +145,18 @@ def _tar_members(
     with tarfile.open(fileobj=cast("IO[bytes]", _ShortReads(stream)), mode="r:") as archive:
         for count, entry in enumerate(archive, 1):
             _check_count(count)
-            budget.take(max(entry.size, 0) + entry.offset_data - entry.offset)
+            header_size = entry.offset_data - entry.offset
+            budget.take(max(entry.size, 0) + header_size)
             if entry.isreg() and wanted(entry.name) and (file := archive.extractfile(entry)):
                 date = entry.mtime if entry.mtime > _EARLIEST else 0
+                # `budget` has already been charged for this file, so the reader gets a new one.
                 yield Member(entry.name, _Budget().reader(file), date)
         # `tarfile` takes a damaged or missing header for the end of the archive.
         stream.seek(archive.offset)
         if stream.read(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE):
             raise MalformedError("the tar archive is damaged or cut short")
-        rest = budget.reader(stream)
-        while rest(1 << 20):  # The checksum of the compression is at the end.
+        read_rest = budget.reader(stream)
+        while read_rest(1 << 20):  # The checksum of the compression is at the end.
             pass
 
 
@@ -161,14 +167,15 @@ def _decompressed(file: IO[bytes]) -> Iterator[IO[bytes]]:
     if start.startswith(_ZSTD):
         raise MalformedError("it is compressed with zstd, not with gzip, xz or bzip2")
     with ExitStack() as stack:
-        for magic, opened in _CODECS.items():
+        for magic, open_codec in _CODECS.items():
             if start.startswith(magic):
-                file = stack.enter_context(cast("IO[bytes]", opened(file)))
+                file = stack.enter_context(cast("IO[bytes]", open_codec(file)))
         yield file
 
 
 @contextmanager
 def _damage() -> Iterator[None]:
+    """Turn the errors of the decompressors and archive readers into MalformedError."""
     try:
         yield
     except MalformedError:

@@ -83,7 +83,9 @@ class Feeds:
         """Return what each record says about a kernel version. Flavors and releases share them."""
         if upstream not in self._verdicts:
             records = self.kernel_records.values()
-            self._verdicts[upstream] = {each.id: kernel.judge(each, upstream) for each in records}
+            self._verdicts[upstream] = {
+                record.id: kernel.judge(record, upstream) for record in records
+            }
         return self._verdicts[upstream]
 
 
@@ -96,7 +98,7 @@ def load(
         AuditError: a feed is missing, unreadable or stale.
     """
     getter = _Getter(settings, now.timestamp(), log, directory or cache_dir() / "audit")
-    reduced = []
+    reduced = {}
     info = []
     locations = {_DEBIAN: settings.debian, _KERNEL: settings.kernel}
     if python := _python_feed(settings, getter.directory):
@@ -111,17 +113,21 @@ def load(
                 f"{_age(age)} ago, and the limit is {_age(settings.max_age)}",
                 f"{remedy}, or accept its age with --max-age {int(age // 86400) + 1}d",
             )
-        reduced.append(copy.reduced)
-        found = copy.reduced
-        info.append(FeedInfo(kind.name, found.format, _shown(location), date, found.records))
+        feed = copy.reduced
+        reduced[kind] = feed
+        info.append(FeedInfo(kind.name, feed.format, _shown(location), date, feed.records))
     rejected: frozenset[str] = frozenset()
     if settings.kernel_rejected:
         rejected = kernel.rejected(getter.get(_REJECTED, settings.kernel_rejected).reduced)
-    return Feeds(reduced[0], reduced[1], tuple(info), rejected, reduced[2] if python else None)
+    return Feeds(reduced[_DEBIAN], reduced[_KERNEL], tuple(info), rejected, reduced.get(_PYTHON))
 
 
 def _python_feed(settings: FeedSettings, directory: Path) -> str:
-    """Return the location of the Python feed, or "" if audits must report it as a gap."""
+    """Return the location of the Python feed, or "" if audits must report it as a gap.
+
+    The default Python feed is used only with the default Debian feed. A host with its own copy of
+    the Debian feed may have no access to the Internet.
+    """
     if settings.python or settings.debian != DEBIAN_FEED:
         return settings.python
     is_cached = cache.path_of(directory, _PYTHON.name, PYTHON_FEED).exists()
@@ -170,17 +176,18 @@ class _Getter:
         if path.is_dir():
             names = feed_files.listing(path, kind.is_feed_file)
         elif path.is_file() or not path.exists():
-            names = [""]
+            names = [""]  # `path / ""` is the file itself.
         else:
             raise MalformedError("it is neither a file nor a directory")
-        states = [(path / name).stat() for name in names]
-        facts = [(each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in states]
+        stats = [(path / name).stat() for name in names]
+        facts = [(stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns) for stat in stats]
         tag = hashlib.sha256(ascii((names, facts)).encode()).hexdigest()
         if cached and cached.tag == tag and not self.settings.refresh:
             return cached
         self.log(f"read {kind.title} {path}")
         reduced = kind.parse(path, self.now + _CLOCK_SKEW_S)
-        return Copy(reduced, max(1.0, *(each.st_mtime for each in states)), self.now, tag)
+        modified = max(1.0, *(stat.st_mtime for stat in stats))  # 0 would mean "no date".
+        return Copy(reduced, modified, self.now, tag)
 
     def _of_url(self, kind: _Kind, url: str, cached: Copy | None) -> Copy:
         if self.settings.offline:
@@ -232,10 +239,12 @@ class _Getter:
         for chunk in body.chunks(url, response):
             if not size:
                 body.check_start("", chunk)
-            if (size := size + len(chunk)) > feed_files.MAX_SIZE:
+            size += len(chunk)
+            if size > feed_files.MAX_SIZE:
                 raise too_large
             write(chunk)
-            if size % _REPORT_BYTES < len(chunk):
+            is_report_due = size % _REPORT_BYTES < len(chunk)  # This chunk has passed a multiple.
+            if is_report_due:
                 self.log(f"  {megabytes(size, '.0f')}")
 
 

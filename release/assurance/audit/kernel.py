@@ -80,7 +80,8 @@ def parse_rejected(path: Path, latest: float) -> ReducedFeed:
     """Read a list of rejected IDs, one on each line. Raises MalformedError, OSError."""
     reducer = FeedReducer(latest)
     for member in feed_files.members(path, lambda name: True):
-        if len(data := member.read(MAX_VALUE + 1)) > MAX_VALUE:
+        data = member.read(MAX_VALUE + 1)
+        if len(data) > MAX_VALUE:
             raise MalformedError(f"it is larger than {mebibytes(MAX_VALUE)}")
         try:
             words = textfile.decode(data, "it").split()
@@ -117,40 +118,54 @@ def is_same_series(one: str, other: str) -> bool:
 
 @functools.lru_cache(maxsize=1 << 14)
 def key(version: str) -> Key:
-    """Return the sort key of a kernel version, or () if it is none. `*` sorts last."""
+    """Return the sort key of a kernel version, or () if it is none.
+
+    The key has four parts and then the release candidate: 6.12-rc1 gives (6, 12, 0, 0, 1). A final
+    release sorts after its candidates, and `6.12.*` after every version of its series.
+    """
     if not (match := _VERSION.fullmatch(version)):
         return ()
     parts = [_LAST if part == "*" else int(part) for part in match[1].split(".")]
-    parts += [_LAST if parts[-1] == _LAST else 0] * (4 - len(parts))
+    padding = _LAST if parts[-1] == _LAST else 0
+    parts += [padding] * (4 - len(parts))
     return (*parts, int(match[2]) if match[2] else _LAST)
 
 
 def judge(record: Record, version: str) -> Verdict:
-    """Return the status of an upstream version. What the record leaves unknown stays open."""
+    """Return the status of an upstream version. What the record leaves unknown stays open.
+
+    In each entry, the first range that has the version decides. A range shows a fix in two ways:
+    "unaffected from 6.12.5 to 6.12.*", or "affected from 6.12 to less than 6.12.5".
+    """
     ours = key(version)
+    our_series = ours[:2]
     states = set()
-    earlier: list[str] = []
-    later: list[str] = []
+    included_fixes: list[str] = []
+    missing_fixes: list[str] = []
     for default, ranges in record.entries:
         state = ""
-        for first, last, is_included, status in ranges:
+        for first, last, includes_last, status in ranges:
             start = key(first)
             end = key(last)
-            if not state and start <= ours and (ours <= end if is_included else ours < end):
+            is_in_range = start <= ours and (ours <= end if includes_last else ours < end)
+            if is_in_range and not state:
                 state = status
                 if status == _UNAFFECTED and last.endswith("*"):
-                    earlier.append(first)
-            elif status == _UNAFFECTED and start > ours and start[:2] == ours[:2]:
-                later.append(first)
-            if status == _AFFECTED and not is_included and end[:2] == ours[:2]:
-                (later if end > ours else earlier).append(last)
+                    included_fixes.append(first)
+            elif status == _UNAFFECTED and start > ours and start[:2] == our_series:
+                missing_fixes.append(first)
+            if status == _AFFECTED and not includes_last and end[:2] == our_series:
+                if end > ours:
+                    missing_fixes.append(last)
+                else:
+                    included_fixes.append(last)
         states.add(state or default)
     if _AFFECTED in states:
-        return Verdict(Status.OPEN, min(later, key=key, default=""))
+        return Verdict(Status.OPEN, min(missing_fixes, key=key, default=""))
     if states != {_UNAFFECTED}:
         return Verdict(Status.OPEN, undetermined=True)
-    if earlier:
-        return Verdict(Status.FIXED, max(earlier, key=key))
+    if included_fixes:
+        return Verdict(Status.FIXED, max(included_fixes, key=key))
     return Verdict(Status.NOT_AFFECTED)
 
 
@@ -166,13 +181,13 @@ def _read_record(record: Any, is_rejected: bool, reducer: FeedReducer) -> None:
     try:
         cna = fields.get(fields.get(record, "containers", dict), "cna", dict)
         listed = fields.get(cna, "affected", list)
-        affected = [each for each in listed if _is_linux(each)]
+        affected = [product for product in listed if _is_linux(product)]
         if listed and not affected:
             return
-        files = [fields.get(each, "programFiles", list) for each in affected]
-        names = sorted({fields.checked_name(file) for each in files for file in each})
-        entries = [entry for each in affected if (entry := _entry(each))]
-        row = Record(name, fields.text(cna, "title"), _severity(cna), names, entries)
+        file_lists = [fields.get(product, "programFiles", list) for product in affected]
+        files = sorted({fields.checked_name(file) for names in file_lists for file in names})
+        entries = [entry for product in affected if (entry := _entry(product))]
+        row = Record(name, fields.text(cna, "title"), _severity(cna), files, entries)
     except MalformedError as error:
         raise MalformedError(f"{name}: {error}") from None
     reducer.count(FORMAT)
@@ -187,38 +202,42 @@ def _entry(affected: Any) -> tuple[str, list[Range]] | None:
     """Return the default status and the ranges, or None if the entry has only commits."""
     default = fields.name(affected, "defaultStatus") or _UNKNOWN
     listed = fields.get(affected, "versions", list)
-    versions = [each for each in listed if fields.name(each, "versionType") != "git"]
+    versions = [version for version in listed if fields.name(version, "versionType") != "git"]
     if listed and not versions and default != _AFFECTED:
         return None
-    ranges = [each for version in versions for each in _ranges(version)]
+    ranges = [span for version in versions for span in _ranges(version)]
     if not all(key(first) and key(last) for first, last, _, _ in ranges):
         return _UNKNOWN, []
     return default, ranges
 
 
 def _ranges(version: Any) -> Iterator[Range]:
+    """Convert an item such as `{"version": "6.1", "lessThan": "6.2", "status": "affected"}`.
+
+    Each of its `changes` sets another status from some version on, and so starts a new range.
+    """
     first = fields.name(version, "version")
     status = fields.name(version, "status") or _UNKNOWN
-    below = fields.name(version, "lessThan")
-    last = below or fields.name(version, "lessThanOrEqual") or first
+    less_than = fields.name(version, "lessThan")
+    last = less_than or fields.name(version, "lessThanOrEqual") or first
     changes = [
-        (fields.name(each, "at"), fields.name(each, "status") or _UNKNOWN)
-        for each in fields.get(version, "changes", list)
+        (fields.name(change, "at"), fields.name(change, "status") or _UNKNOWN)
+        for change in fields.get(version, "changes", list)
     ]
-    for at, changed in sorted(changes, key=lambda each: key(each[0])):
+    for at, new_status in sorted(changes, key=lambda change: key(change[0])):
         yield first, at, False, status
         first = at
-        status = changed
-    yield first, last, not below, status
+        status = new_status
+    yield first, last, not less_than, status
 
 
 def _severity(cna: Any) -> str:
-    found = set()
+    ratings = set()
     for metric in fields.get(cna, "metrics", list):
         for name in ("cvssV4_0", "cvssV3_1", "cvssV3_0"):
             score = fields.get(metric, name, dict)
             given = fields.name(score, "baseSeverity").lower()
             vector = fields.get(score, "vectorString", str)[: fields.MAX_NAME]
-            found.add(Severity(given) if given in _RATINGS else cvss.rating(vector))
-    rated = found - {Severity.UNRATED}
-    return max(rated, key=lambda each: each.rank, default=Severity.UNRATED).value
+            ratings.add(Severity(given) if given in _RATINGS else cvss.rating(vector))
+    rated = ratings - {Severity.UNRATED}
+    return max(rated, key=lambda rating: rating.rank, default=Severity.UNRATED).value

@@ -60,38 +60,43 @@ def findings(reduced: ReducedFeed, wheel: Source) -> Iterator[Finding]:
     by_id: dict[str, list[Finding]] = {}
     for row in map(_AffectedPackage._make, reduced.rows(wheel.name.removeprefix(PYPI))):
         by_id.setdefault(row.id, []).append(_finding(row, wheel))
-    for same in by_id.values():
-        urgent = min(same, key=lambda finding: list(Status).index(finding.status))
+    for duplicates in by_id.values():
+        urgent = min(duplicates, key=lambda finding: list(Status).index(finding.status))
         if urgent.status is Status.NOT_AFFECTED:  # A record may have a row for each series.
-            urgent = next((entry for entry in same if entry.status is Status.FIXED), urgent)
-        aliases = tuple(sorted({name for finding in same for name in finding.aliases}))
+            urgent = next((entry for entry in duplicates if entry.status is Status.FIXED), urgent)
+        aliases = tuple(sorted({name for finding in duplicates for name in finding.aliases}))
         yield replace(
-            urgent, aliases=aliases, severity=_highest([finding.severity for finding in same])
+            urgent, aliases=aliases, severity=_highest([finding.severity for finding in duplicates])
         )
 
 
 def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
+    """Judge a wheel by one record. The finding stays open unless the record clears it."""
     where = (wheel.name, wheel.version, wheel.binaries)
-    found = Finding(row.id, *where, Status.OPEN, Basis.PYTHON, Severity(row.severity), row.summary)
-    found = replace(found, aliases=tuple(row.aliases))
+    finding = Finding(
+        row.id, *where, Status.OPEN, Basis.PYTHON, Severity(row.severity), row.summary
+    )
+    finding = replace(finding, aliases=tuple(row.aliases))
     if row.is_withdrawn:
-        return _not_affected(replace(found, severity=Severity.UNRATED), "The record was withdrawn.")
+        return _not_affected(
+            replace(finding, severity=Severity.UNRATED), "The record was withdrawn."
+        )
     ours = _parsed(wheel.version)
     readable = [part for events in row.ranges for part in _readable_parts(events)]
     verdicts = [_judge(events, ours) for events in readable] if ours else []
     for verdict in verdicts:
         if verdict.status.applies:
-            return replace(found, status=verdict.status, fixed_version=verdict.fixed_version)
+            return replace(finding, status=verdict.status, fixed_version=verdict.fixed_version)
     listed = row.versions.split()
     if wheel.version in listed or (ours and ours in map(_parsed, listed)):
-        return found
+        return finding
     if not (ours and all(map(_is_readable, row.ranges))):
-        return replace(found, undetermined=True, note="the feed's versions cannot be compared")
+        return replace(finding, undetermined=True, note="the feed's versions cannot be compared")
     if not (verdicts or row.versions):
-        return replace(found, undetermined=True, note="the record names no versions")
+        return replace(finding, undetermined=True, note="the record names no versions")
     if fixes := [verdict.fixed_version for verdict in verdicts if verdict.fixed_version]:
-        return replace(found, status=Status.FIXED, fixed_version=max(fixes, key=Version))
-    return _not_affected(found, "The record lists only other versions as affected.")
+        return replace(finding, status=Status.FIXED, fixed_version=max(fixes, key=Version))
+    return _not_affected(finding, "The record lists only other versions as affected.")
 
 
 def _parsed(text: str) -> Version | None:
@@ -106,7 +111,10 @@ def _is_readable(events: _Events) -> bool:
 
 
 def _readable_parts(events: _Events) -> list[_Events]:
-    """Return a range, or if it has an invalid version, its intervals that have none."""
+    """Return a range, or if it has an invalid version, its intervals that have none.
+
+    An interval is an `introduced` event and the event after it.
+    """
     if _is_readable(events):
         return [events]
     starts = (index for index, (kind, _) in enumerate(events) if kind == "introduced")
@@ -123,10 +131,10 @@ def _not_affected(finding: Finding, evidence: str) -> Finding:
 
 
 def _judge(events: _Events, ours: Version) -> debian.Verdict:
+    """Replay a range's events up to our version. The first later `fixed` event names the fix."""
     verdict = debian.Verdict(Status.NOT_AFFECTED)
-    for kind, text in sorted(
-        events, key=lambda event: (Version(event[1]), _EVENTS.index(event[0]))
-    ):
+    in_order = sorted(events, key=lambda event: (Version(event[1]), _EVENTS.index(event[0])))
+    for kind, text in in_order:
         if Version(text) > ours:
             if kind == "fixed" and verdict.status.applies:
                 return debian.Verdict(Status.FIXABLE, text)
@@ -134,7 +142,7 @@ def _judge(events: _Events, ours: Version) -> debian.Verdict:
             verdict = debian.Verdict(Status.OPEN)
         elif kind == "fixed":
             verdict = debian.Verdict(Status.FIXED, text)
-        elif Version(text) < ours:
+        elif Version(text) < ours:  # The kind is `last_affected`.
             verdict = debian.Verdict(Status.NOT_AFFECTED)
     return verdict
 
@@ -175,6 +183,7 @@ def _events(span: Any) -> _Events:
 
 
 def _preferred(known: list[str]) -> list[str]:
+    """Return a record's CVE IDs, or else its GHSA IDs, or else its own ID, which comes first."""
     for prefix in ("CVE-", "GHSA-"):
         if names := [name for name in known if name.startswith(prefix)]:
             return [fields.identifier(name) for name in names]

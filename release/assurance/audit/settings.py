@@ -143,7 +143,8 @@ class Decision:
             (self.architectures, other.architectures),
         )
         is_same = (self.id, self.package) == (other.id, other.package)
-        return is_same and all(not (a and b) or {*a} & {*b} for a, b in scopes)
+        # An empty scope means all, so it overlaps with any other.
+        return is_same and all({*ours} & {*theirs} for ours, theirs in scopes if ours and theirs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,17 +175,19 @@ def parse(text: str, path: Path) -> Settings:
             FailOn(limits.string("fail_on", _one_of(*FailOn), Threshold().fail_on)),
             Severity(limits.string("severity", _one_of(*SEVERITIES), Threshold().severity)),
         )
-        decisions: dict[str, list[Decision]] = {}
+        by_id: dict[str, list[Decision]] = {}
         for row in top.table_array("decision", "id"):
             decision = _decision(row)
-            if any(map(decision.overlaps, decisions.setdefault(decision.id, []))):
+            with_same_id = by_id.setdefault(decision.id, [])
+            if any(map(decision.overlaps, with_same_id)):
                 row.fail(
                     f"there already is a decision about it for {decision.package}",
                     "remove one, or give them different versions, binaries, flavors"
                     " or architectures",
                 )
-            decisions[decision.id].append(decision)
-    return Settings(feeds, threshold, tuple(each for same in decisions.values() for each in same))
+            with_same_id.append(decision)
+    decisions = tuple(decision for group in by_id.values() for decision in group)
+    return Settings(feeds, threshold, decisions)
 
 
 def location(text: str, directory: Path) -> str:

@@ -39,13 +39,15 @@ def in_directory(store: Store, state: State, channel: str, offer: Offer) -> Reco
     bundles = list(RESULTS.read(store, offer.version))
     if not bundles:
         return None
-    pems = []
+    qualifier_keys = []
     for file in state.targets.signed.targets.values():
         path = store.targets / location(file)
         if key_usage(file).get("usage") == QUALIFIERS and path.is_file():
             data = path.read_bytes()
-            pems += [data] if hashlib.sha256(data).hexdigest() == file.hashes["sha256"] else []
-    return overview(weigh(offer.manifest.sha256, bundles, Verifier(keys_by_hint(pems))).results)
+            if hashlib.sha256(data).hexdigest() == file.hashes["sha256"]:
+                qualifier_keys.append(data)
+    signers = Verifier(keys_by_hint(qualifier_keys))
+    return overview(weigh(offer.manifest.sha256, bundles, signers).results)
 
 
 def audit(session: Session, channel: str, offer: Offer, signers: Verifier) -> Audit:
