@@ -86,7 +86,9 @@ def console(
     def show(tunnel: Tunnel) -> None:
         url = tunnel.link(user)
         click.echo(json.dumps({"url": url}) if as_json else url)
-        if not (no_browser or as_json or _open_browser(url)):
+        if no_browser or as_json:
+            return
+        if not _open_browser(url):
             click.echo("no browser was found: open the link yourself", err=True)
 
     with suppress(KeyboardInterrupt), ExitStack() as stack:
@@ -150,7 +152,8 @@ def _serve(tunnel: Tunnel, show: Callable[[Tunnel], None]) -> None:
     """Show a new link for each line on the terminal, until the connection ends."""
     inputs = [sys.stdin] if sys.stdin.isatty() else []
     while tunnel.is_open:
-        if not select.select(inputs, [], [], 0.5)[0]:
+        readable, _, _ = select.select(inputs, [], [], 0.5)
+        if not readable:
             continue
         if not sys.stdin.readline():  # After Ctrl-D, stay connected, but read no more.
             inputs = []

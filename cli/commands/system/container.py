@@ -52,7 +52,7 @@ def _other_buildx_options(function: _Function) -> _Function:
     short = {"memory": ["-m"], "cpu-shares": ["-c"]}
     for option in (
         *(hidden(f"--{name}", is_flag=True) for name in _OLD_FLAGS),
-        *(hidden(f"--{it}", *short.get(it, ()), callback=_warn) for it in _OLD_SETTINGS),
+        *(hidden(f"--{name}", *short.get(name, ()), callback=_warn) for name in _OLD_SETTINGS),
         hidden("--squash", is_flag=True, callback=_warn),
         *(hidden(f"--{name}", callback=_refuse) for name in _UNSUPPORTED),
         *(hidden(f"--{name}", is_flag=True, callback=_refuse) for name in ("check", "debug")),
@@ -138,7 +138,8 @@ def build(**options: Any) -> None:
     private daemon from locked packages, which needs no root.
     """
     activate(repo_root(), cache_dir())
-    # The modules create many objects and no garbage, so collecting would only cost time.
+    # Importing the build's modules creates many objects and no garbage, so collecting would only
+    # cost time.
     gc.disable()
     run = container_build.run  # This first use imports them.
     gc.freeze()

@@ -116,12 +116,14 @@ def run(options: Options) -> None:
     if options.as_json:
         click.echo(document)
     elif result.digest:
-        click.echo(result.digest, err=any(each.dest is sys.stdout.buffer for each in outputs))
+        is_stdout_taken = any(output.dest is sys.stdout.buffer for output in outputs)
+        click.echo(result.digest, err=is_stdout_taken)
 
 
 @contextmanager
 def _in_caller_directory() -> Iterator[None]:
     before = Path.cwd()
+    # Lazy imports must still find their modules after the change of directory.
     sys.path[:] = map(os.path.abspath, sys.path)
     os.chdir(resolve_from_caller(Path()))
     try:
@@ -133,16 +135,15 @@ def _in_caller_directory() -> Iterator[None]:
 def _outputs(options: Options) -> list[Output]:
     outputs = [flags.output(text, Path(), sys.stdout.buffer) for text in options.outputs]
     if options.push:
-        pushed = [
-            replace(o, attrs={**o.attrs, "push": "true"}) for o in outputs if o.type == "image"
-        ]
-        outputs = [o for o in outputs if o.type != "image"] + pushed
-        if not pushed and all(each.type != "registry" for each in outputs):
+        images = [output for output in outputs if output.type == "image"]
+        pushed = [replace(image, attrs={**image.attrs, "push": "true"}) for image in images]
+        outputs = [output for output in outputs if output.type != "image"] + pushed
+        if not pushed and all(output.type != "registry" for output in outputs):
             outputs.append(Output("registry"))
     if options.load:
         outputs.append(Output("docker"))
-    streams = sum(each.dest is sys.stdout.buffer for each in outputs)
-    if streams and (streams > 1 or options.as_json or sys.stdout.isatty()):
+    to_stdout = sum(output.dest is sys.stdout.buffer for output in outputs)
+    if to_stdout and (to_stdout > 1 or options.as_json or sys.stdout.isatty()):
         raise BuildKitError(
             "standard output is a terminal, or is needed for something else",
             "name a file, as in --output oci=app.tar",
@@ -154,38 +155,45 @@ def _outputs(options: Options) -> list[Output]:
 
 
 def _is_load(output: Output) -> bool:
+    """Return whether an output stores the image in dockerd, as --load does."""
     return output.type == "docker" and output.dest is None
 
 
 def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[Client], Result]:
-    """Parse the options, so that a mistake is reported before a daemon starts."""
+    """Return the function that builds with a client.
+
+    The options are parsed now, so that a mistake is reported before a daemon starts.
+    """
     here = Path()
     env = os.environ
     source = _dockerfile(options, empty)
-    name = partial(
+    with_names = partial(
         flags.named, tags=options.tags, extra=flags.annotation_attrs(options.annotations)
     )
-    name(outputs)
+    with_names(outputs)  # This call only checks the names.
     secrets = dict(flags.secret(text, here, env) for text in options.secrets)
     ssh = dict(flags.ssh(text, here, env) for text in options.agents)
     cache_from = [flags.cache("--cache-from", text, here) for text in options.cache_from]
     cache_to = [flags.cache("--cache-to", text, here) for text in options.cache_to]
 
     def build(client: Client) -> Result:
-        # Only the private daemon has steps on the host's network by default.
+        # Only a running dockerd stores images. `host_network` rules out the private daemon, the
+        # only one whose steps are on the host's network by default.
         has_store = client.daemon.is_docker and not client.daemon.host_network
         if any(map(_is_load, outputs)) and not has_store:
             raise BuildKitError(
                 "only a running dockerd can store the image",
                 "use --output docker=app.tar, and then `podman load` or `docker load`",
             )
-        wanted = [replace(each, type="image") if _is_load(each) else each for each in outputs]
+        wanted = [
+            replace(output, type="image") if _is_load(output) else output for output in outputs
+        ]
         if not wanted and has_store:
             wanted = [Output("image")]
         with _display(options) as progress:
             result = client.build(
                 source,
-                outputs=name(wanted),
+                outputs=with_names(wanted),
                 secrets=secrets,
                 ssh=ssh,
                 cache_from=cache_from,
@@ -225,21 +233,28 @@ def _dockerfile(options: Options, empty: Path) -> Dockerfile:
         "ulimit": ",".join(options.ulimits),
     }
     shorthands = {"provenance": options.provenance, "sbom": options.sbom}
+    location: Path | str
+    if context == "-":
+        location = empty
+    elif is_url(context):
+        location = context
+    else:
+        location = Path(context)
+    given_attrs = {name: value for name, value in attrs.items() if value}
     return Dockerfile(
-        empty if context == "-" else context if is_url(context) else Path(context),
+        location,
         file=Path(file) if file else None,
         text=text,
         target=options.target,
         args=args,
         labels=flags.pairs("--label", options.labels, None),
-        contexts=dict(flags.context(each, Path()) for each in options.contexts),
+        contexts=dict(flags.context(given, Path()) for given in options.contexts),
         platforms=_split(options.platforms),
         network=options.network,
         no_cache=options.no_cache or _split(options.no_cache_filter),
         pull=options.pull,
         source_date_epoch=options.timestamp,
-        attrs={k: v for k, v in attrs.items() if v}
-        | flags.attestations(options.attest, shorthands),
+        attrs=given_attrs | flags.attestations(options.attest, shorthands),
     )
 
 
@@ -252,11 +267,11 @@ def _on_some_daemon(
 ) -> Result:
     """Build in the chosen daemon. If none is chosen, prefer a running one that is able to."""
     chosen = options.builder or os.environ.get("BUILDKIT_HOST")
-    pems = (options.tlscacert, options.tlscert, options.tlskey)
-    if any(pems) and chosen in (None, "", PRIVATE):
+    tls_files = (options.tlscacert, options.tlscert, options.tlskey)
+    if any(tls_files) and chosen in (None, "", PRIVATE):
         raise BuildKitError("the TLS options need --builder tcp://HOST:PORT")
     if chosen and chosen != PRIVATE:
-        with Client(chosen, tls=Tls(*pems) if any(pems) else None) as client:
+        with Client(chosen, tls=Tls(*tls_files) if any(tls_files) else None) as client:
             return build(client)
     reason = ""
     if not chosen:
@@ -271,7 +286,11 @@ def _on_some_daemon(
                 with client:
                     return build(client)
             except MissingFeature as error:
-                if any(_is_load(each) or each.type == "image" for each in outputs) or not outputs:
+                # A result that stays in the running daemon cannot come from the private one.
+                stays_in_daemon = not outputs or any(
+                    _is_load(output) or output.type == "image" for output in outputs
+                )
+                if stays_in_daemon:
                     raise
                 reason = f", because {error.message}"
     with ExitStack() as stack:
@@ -307,7 +326,8 @@ def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
     except BuildError as error:
         excerpt = error.location.excerpt() if error.location else []
         if mode != "rawjson" and (error.log or excerpt):
-            _say("\n".join(("", *error.log, *([""] if error.log and excerpt else []), *excerpt)))
+            separator = [""] if error.log and excerpt else []
+            _say("\n".join(("", *error.log, *separator, *excerpt)))
         raise
 
 
@@ -323,7 +343,8 @@ def _metadata(result: Result) -> dict[str, object]:
     document: dict[str, object] = dict(result.metadata)
     for key, value in result.metadata.items():
         with suppress(ValueError):
-            if isinstance(decoded := json.loads(base64.b64decode(value, validate=True)), dict):
+            decoded = json.loads(base64.b64decode(value, validate=True))
+            if isinstance(decoded, dict):
                 document[key] = decoded
     return document
 

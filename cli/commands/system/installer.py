@@ -127,12 +127,14 @@ def installer(
                 copy.write(wanted.encode(size))
     except SettingsError as error:
         raise SettingsError(f"{shell_path(iso)}: {error.message}", error.hint) from error
-    target = " and ".join(dict.fromkeys((" or ".join(disks), *mirrors)))
+    system_disk = " or ".join(disks)
+    target = " and ".join(dict.fromkeys((system_disk, *mirrors)))
     effect = f"ERASES {target} and installs on it" if erase else f"installs on a blank {target}"
     click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect}")
 
 
 def _files_in(directory: Path) -> tuple[tuple[str, int, bytes], ...]:
+    """Return the relative path, the mode and the contents of each file below a directory."""
     paths = sorted(filter(Path.is_file, directory.rglob("*")))
     if not paths:
         raise click.BadParameter(f"{shell_path(directory)} has no files", param_hint="--factory")
@@ -169,7 +171,8 @@ def _mirrors(
         raise click.UsageError("--mirror needs an ISO with Debian's kernel")
     if given and any(disk.device == BOOT_DISK for disk in desired.disks):
         raise click.UsageError("the config partitions the system disk, but STATE fills a mirror")
-    if len({*disks, *given}) < len(set(disks)) + len(given):
+    repeats_a_disk = len(set(given)) < len(given) or not set(disks).isdisjoint(given)
+    if repeats_a_disk:
         raise click.UsageError("--disk and --mirror must name different disks")
     return given
 

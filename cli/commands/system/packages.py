@@ -143,7 +143,8 @@ def _write_locks(
     all_holds = holds.load(map(brand_dir, brand_names(root)))
     for hold in all_holds:
         click.echo(f"note: {hold}", err=True)
-    for path, arch in [(file, arch) for file in lists for arch in commands.architectures_of(file)]:
+    to_lock = [(path, arch) for path in lists for arch in commands.architectures_of(path)]
+    for path, arch in to_lock:
         # A list that was not edited needs no new lock, so its packages are only counted.
         if keep_versions and commands.is_locked(path, arch):
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
@@ -153,9 +154,8 @@ def _write_locks(
         # `held` to get the packages of the old lock that must keep their versions.
         is_base_list = path == commands.package_list_path(root)
         has_holds = all_holds and is_base_list and old_lock_file.exists()
-        held = partial(
-            holds.kept, all_holds, load_lock(old_lock_file).packages if has_holds else ()
-        )
+        old_packages = load_lock(old_lock_file).packages if has_holds else ()
+        held = partial(holds.kept, all_holds, old_packages)
         if has_holds and arch != NATIVE:
             # A hold may name a package that exists only on x86-64. On arm64, it then holds the
             # packages from the same Debian source, so `held` needs the x86-64 lock (`native`) too.
@@ -181,8 +181,8 @@ def _write_locks(
                 gaps = source_lock.update(directory, done.lock.packages, done.catalogue)
                 warnings += gaps.lines()
         packages += len(done.lock.packages)
-        found = [f"{change}{'' if arch == NATIVE else f' on {arch}'}" for change in done.changes]
-        changes += [(path.stem, change) for change in found]
+        on_arch = "" if arch == NATIVE else f" on {arch}"
+        changes += [(path.stem, f"{change}{on_arch}") for change in done.changes]
     for line in dict.fromkeys(warnings):
         click.echo(f"warning: {line}", err=True)
     return packages, changes
@@ -190,26 +190,27 @@ def _write_locks(
 
 def _check(names: tuple[str, ...], as_json: bool) -> None:
     with download_bar("check") as (_, progress):
-        found = commands.check(repo_root(), store_dir(), progress, names=names)
-    has_edited_list = bool(found.stale)
+        result = commands.check(repo_root(), store_dir(), progress, names=names)
+    has_edited_list = bool(result.stale)
     # The brands' own locks are checked too, unless the user has named particular lists.
     stale_brands = (brand.id for brand in _brands() if has_stale_lock(repo_root(), brand))
-    found = dataclasses.replace(found, stale=(*found.stale, *(() if names else stale_brands)))
+    if not names:
+        result = dataclasses.replace(result, stale=(*result.stale, *stale_brands))
     if as_json:
-        gone = [f"{package.name} {package.version}" for package in found.missing]
+        gone = [f"{package.name} {package.version}" for package in result.missing]
         click.echo(
-            json.dumps({"total": found.total, "gone": gone, "stale": list(found.stale)}, indent=2)
+            json.dumps({"total": result.total, "gone": gone, "stale": list(result.stale)}, indent=2)
         )
     else:
-        for line in found.lines():
+        for line in result.lines():
             click.echo(line)
         click.echo(
-            f"{found.total} packages checked against {found.origin}: "
-            f"{len(found.missing)} are missing, {len(found.stale)} sets were edited"
+            f"{result.total} packages checked against {result.origin}: "
+            f"{len(result.missing)} are missing, {len(result.stale)} sets were edited"
         )
         if has_edited_list:
             suggest("hint: lock the edits", command="./strake lock --keep-versions", err=True)
-    sys.exit(found.exit_code)
+    sys.exit(result.exit_code)
 
 
 def _brands() -> list[Brand]:

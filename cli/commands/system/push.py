@@ -123,8 +123,9 @@ def _sources(name: str, facts: Facts) -> Sources:
     # The machine reports its brand's ID, which is usually also the name of the brand's directory.
     # That directory is tried first, so that an error in another brand does not stop the push.
     for brand in sorted(brands, key=lambda brand: brand != facts.brand):
-        if (found := Sources.of(root, brand, facts.variant)).brand.id == facts.brand:
-            return found
+        sources = Sources.of(root, brand, facts.variant)
+        if sources.brand.id == facts.brand:
+            return sources
     raise PushError(
         f"{name} runs {facts.brand}, but this tree builds {' and '.join(sorted(brands))}",
         "choose another machine with --name or --host",
@@ -175,12 +176,12 @@ def _watch(
 def _stats(sources: Sources) -> dict[str, tuple[int, int]]:
     """Return the change time and the size of each file that the user edits, by its path."""
     product = assembled_product()
-    found = {}
+    stats = {}
     for path in WorkTree(product).files() if product else sources.paths():
         with suppress(FileNotFoundError):
             status = os.lstat(f"{product or sources.root}/{path}")
-            found[path] = (status.st_ctime_ns, status.st_size)
-    return found
+            stats[path] = (status.st_ctime_ns, status.st_size)
+    return stats
 
 
 def _sync_product() -> None:

@@ -149,8 +149,8 @@ def image(
     Build and boot times depend on the host, so they have no absolute limit. With --beside, the two
     images are booted alternately, and the ratio of their times to login has a limit and a target.
     """
-    is_default = flavor == flavors.LEAN
-    if cold and not is_default:
+    is_lean = flavor == flavors.LEAN
+    if cold and not is_lean:
         raise click.UsageError(f"--cold compiles a kernel; for {flavor}, use `bench first-boot`")
     # Reject a directory without a release's image before the slow builds.
     if baseline is not None and Image.load(baseline).slot is None:
@@ -168,7 +168,7 @@ def image(
         rows += builds.warm(root, product_target(target), work, log)
     if cold:
         rows += builds.cold(root, product_target(target), work, log)
-    measure = vm_bench.rows if is_default else vm_bench.metal_rows
+    measure = vm_bench.rows if is_lean else vm_bench.metal_rows
     rows += measure(directory, vm_programs(), boots, log, baseline)
     _finish([_of_flavor(row, flavor) for row in rows], as_json)
 
@@ -320,14 +320,19 @@ def etcd(
         sizes=sizes or (1, 3),
         streams=frozenset(streams),
         targets_only=quick,
-        tls=not quick if tls is None else tls,
-        million_keys=not quick if million is None else million,
-        leader_loss=not quick if loss is None else loss,
-        proxy=not (streams or beside) if proxy is None else proxy,
-        kubernetes=not (streams or quick) if kubernetes is None else kubernetes,
+        tls=_switch(tls, default=not quick),
+        million_keys=_switch(million, default=not quick),
+        leader_loss=_switch(loss, default=not quick),
+        proxy=_switch(proxy, default=not (streams or beside)),
+        kubernetes=_switch(kubernetes, default=not (streams or quick)),
     )
     rows = etcd_bench.run(suite, subject, cache_dir() / "bench" / "etcd", log)
     _finish(rows, as_json)
+
+
+def _switch(given: bool | None, *, default: bool) -> bool:
+    """Return the value of a switch such as --tls/--no-tls, which is None if it was not given."""
+    return default if given is None else given
 
 
 @bench.command()
@@ -416,10 +421,10 @@ def update(
     link with 50 ms of latency, and an update check. It also updates two virtual machines: one is
     idle, and the other serves etcd writes during the update.
     """
-    is_default = flavor == flavors.LEAN
+    is_lean = flavor == flavors.LEAN
     # An empty `parts` runs the whole benchmark.
     parts = [only] if only else []
-    if not (parts or is_default):
+    if not (parts or is_lean):
         parts = list(_UPDATE_PARTS)
     if parts and old is None and commit is None:
         given = "--only" if only else f"--flavor {flavor}"
@@ -438,7 +443,7 @@ def update(
                 command=f"git log -- {builds.LOCK}",
             )
         earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
-        if not is_default:
+        if not is_lean:
             # A lock from before the metal flavor lacks Debian's kernel package, so that is added.
             earlier = builds.with_debians_kernel(
                 earlier, lambda: commands.open_catalogue(repo_root(), store_dir()).candidates

@@ -38,6 +38,7 @@ def containers(vm: bool, plain: bool) -> None:
         raise click.UsageError("--plain runs in namespaces only, so it does not go with --vm")
     with scenario() as context:
         if plain:
+            # b"" stands in for the archive of the source tree that the package normally contains.
             wheel = contents.strake(repo_root(), prepare(repo_root(), cache_dir()), b"").pure()
             plain_host.run(context, wheel)
         else:

@@ -132,7 +132,8 @@ def update(
             planned = power_cuts.plan_cuts(seed, cuts)[first - 1 :]
             power_cuts.run(route.setup, route.versions, planned, context.log)
         else:
-            run_update(route.setup, route.versions[1], context.log, Fault(fault) if fault else None)
+            first_update = route.versions[1]
+            run_update(route.setup, first_update, context.log, Fault(fault) if fault else None)
 
 
 def _parse_release(text: str) -> routes.Published:
@@ -232,7 +233,7 @@ def rollout(machines: int | None, vm: bool, plain: bool, port: int, keep: bool |
 
     The exit status is 1 if the good release does not arrive, or the bad one is not stopped.
     """
-    if vm + plain + bool(machines) > 1:
+    if [vm, plain, bool(machines)].count(True) > 1:
         raise click.UsageError("--vm, --plain and --machines are separate scenarios: choose one")
     listen = f"127.0.0.1:{port}"
     if keep is None:
