@@ -94,12 +94,13 @@ class Election:
         """
         while True:
             result = await self._kv.do(first_in_line(self._prefix))
+            seen_until = result.header.revision
             if result.first is None:
-                result = await self._first_candidate(result.header.revision + 1)
-            leader = result.first
-            assert leader is not None
+                result = await self._first_candidate(seen_until + 1)
+                # The header may be newer than the candidate's resignation.
+                seen_until = result.kvs[0].mod_revision
             yield result
-            spec = WatchSpec(leader.key, start_revision=result.header.revision + 1)
+            spec = WatchSpec(result.kvs[0].key, start_revision=seen_until + 1)
             async with self._watches.watch(spec) as watch:
                 async for batch in watch:
                     if any(event.type is EventType.DELETE for event in batch.events):
