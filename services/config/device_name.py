@@ -60,9 +60,9 @@ def mac_address(sysfs: Path) -> str:
 
 def host_name(default: str, suffix: str) -> str:
     """Return `DEFAULT-SUFFIX`. A long suffix keeps its end, where serial numbers differ."""
-    if not suffix:
-        return default
     room = _LABEL_LENGTH - len(f"{default}-")
+    if not suffix or room < 1:
+        return default
     return f"{default}-{suffix[-room:].lstrip('-')}"
 
 
