@@ -48,8 +48,8 @@ def find(repository: Repository, version: Version, signers: Verifier) -> Publish
         where = location(file_target(name, version, offer.manifest))
         data = (repository.store.targets / where).read_bytes()
         manifest = parse_manifest(data, where)
-        listed = state.roles[release_role(name, version)].signed.targets
-        statement = _provenance(repository, name, version, listed, signers)
+        targets = state.roles[release_role(name, version)].signed.targets
+        statement = _provenance(repository, name, version, targets, signers)
         return PublishedRelease(manifest, commit_of(statement), _brand(statement))
     if withdrawn.channels_of(state, version):
         raise _withdrawn(version)
@@ -63,13 +63,13 @@ def find_in_session(session: Session, version: Version, signers: Verifier) -> Pu
     for name in session.channel_names():
         if session.channel(name).offer(version) is None:
             continue
-        listed = session.find(target_path(name, version, MANIFEST))
-        signed = session.find(target_path(name, version, PROVENANCE))
-        if listed and signed:
-            bundle = parse_bundle(session.read(signed), signed.path)
-            statement = signers.check_statement(bundle, signed.path)
+        manifest_file = session.find(target_path(name, version, MANIFEST))
+        provenance_file = session.find(target_path(name, version, PROVENANCE))
+        if manifest_file and provenance_file:
+            bundle = parse_bundle(session.read(provenance_file), provenance_file.path)
+            statement = signers.check_statement(bundle, provenance_file.path)
             if statement.predicate_type == PREDICATE:
-                manifest = parse_manifest(session.read(listed), listed.path)
+                manifest = parse_manifest(session.read(manifest_file), manifest_file.path)
                 return PublishedRelease(manifest, commit_of(statement), _brand(statement))
         raise BundleError(f"{version} was published without provenance")
     channels = map(session.channel, session.channel_names())
@@ -106,10 +106,10 @@ def _withdrawn(version: Version) -> NotPublishedError:
 
 
 def _provenance(
-    repository: Repository, channel: str, version: Version, listed: object, signers: Verifier
+    repository: Repository, channel: str, version: Version, targets: object, signers: Verifier
 ) -> Statement:
-    assert isinstance(listed, dict)
-    for path, file in listed.items():
+    assert isinstance(targets, dict)
+    for path, file in targets.items():
         if path.rpartition("/")[2] == PROVENANCE:
             blob = Blob(PROVENANCE, file.hashes["sha256"], file.length)
             place = repository.store.targets / location(file_target(channel, version, blob))

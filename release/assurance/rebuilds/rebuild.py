@@ -79,25 +79,32 @@ def rebuild(
     version = load(tree.root).version
     if version != manifest.version:
         raise RebuildError(f"commit {commit[:12]} has version {version}, not {manifest.version}")
-    own = load_brand(tree.root / BRANDS / brand)
-    built = artifact_set(tree.root, own, version)
-    args = [str(tree.root / "pants"), "--no-pantsd", "--no-dynamic-ui", "package", *built.targets]
+    loaded_brand = load_brand(tree.root / BRANDS / brand)
+    artifacts = artifact_set(tree.root, loaded_brand, version)
+    args = [
+        str(tree.root / "pants"),
+        "--no-pantsd",
+        "--no-dynamic-ui",
+        "package",
+        *artifacts.targets,
+    ]
     try:
         with nullcontext(dict(os.environ)) if shared_caches else isolated(work, os.environ) as env:
             run(args, env=env, cwd=tree.root, on_line=log, stop_signal=signal.SIGINT)
-            if built.packages:
+            if artifacts.packages:
                 run([tree.root / "strake", "package"], env=env, cwd=tree.root, on_line=log)
     except ProgramFailed as failure:
         raise parse_build_error(
-            f"{manifest.version}", failure.tail, " ".join(built.targets)
+            f"{manifest.version}", failure.tail, " ".join(artifacts.targets)
         ) from failure
-    found = {}
-    for each in built.specs:
-        path = each.path(tree.root)
+    digests = {}
+    for spec in artifacts.specs:
+        path = spec.path(tree.root)
         if path.is_file():
-            found[each.name] = sha256(path)
-    found[f"{own.id}_{version}.md"] = hashlib.sha256(_notes(tree, own)).hexdigest()
-    return found
+            digests[spec.name] = sha256(path)
+    notes_name = f"{loaded_brand.id}_{version}.md"
+    digests[notes_name] = hashlib.sha256(_notes(tree, loaded_brand)).hexdigest()
+    return digests
 
 
 def _notes(tree: WorkTree, brand: Brand) -> bytes:
@@ -110,6 +117,6 @@ def _notes(tree: WorkTree, brand: Brand) -> bytes:
 def compare(manifest: Manifest, rebuilt: Mapping[str, str]) -> tuple[Outcome, ...]:
     """Pair the published digest of each artifact with its rebuilt digest."""
     return tuple(
-        Outcome(each.name, each.size, each.sha256, rebuilt.get(each.name, ""))
-        for each in manifest.artifacts
+        Outcome(file.name, file.size, file.sha256, rebuilt.get(file.name, ""))
+        for file in manifest.artifacts
     )

@@ -18,7 +18,8 @@ from services.lib.trust import statements
 
 REPRODUCTIONS = StatementFolder(statements.FOLDER, max_statements=statements.MAX_LISTED)
 
-_MAX_COPIED, _MAX_COPIED_BYTES = 4096, 64 << 20
+_MAX_COPIED = 4096
+_MAX_COPIED_BYTES = 64 << 20
 """The limits for the statements about one release that a copy of the repository takes."""
 
 
@@ -30,7 +31,10 @@ class Store:
         self._repository = repositories.Store(repository)
 
     def add(self, version: Version, bundle: bytes) -> Path:
-        """Store a statement durably and return its path. Adding it again has no effect."""
+        """Store a statement durably and return its path. Adding it again has no effect.
+
+        The newest statement of each key also has a copy at a path that is named after the key.
+        """
         path = REPRODUCTIONS.add(self._repository, version, bundle)
         key = statements.claimed_key_id(bundle)
         finished = _finished(bundle, version)
@@ -38,8 +42,10 @@ class Store:
             copy = self._repository.directory / statements.path_by_key(version, key)
 
             def newer(old: bytes | None) -> bytes:
-                before = _finished(old, version) if old else None
-                return old if old and before and before > finished else bundle
+                if not old:
+                    return bundle
+                old_finished = _finished(old, version)
+                return old if old_finished and old_finished > finished else bundle
 
             self._repository.update(copy, newer)
         return path
@@ -55,13 +61,15 @@ def fetch_statements(version: Version, fetch: Fetch) -> Iterator[tuple[str, byte
 
 
 def copy_statements(version: Version, fetch: Fetch) -> bool:
-    """Fetch every file that a copy of the repository needs. Return False if there are too many."""
+    """Fetch every file that a copy of the repository needs. Return False if there are too many.
+
+    The contents are not kept here, so `fetch` must store them.
+    """
     keys = set()
     size = 0
-    count = 0
-    for _, bundle in replace(REPRODUCTIONS, max_statements=_MAX_COPIED).fetch(version, fetch):
-        size = size + len(bundle)
-        count = count + 1
+    folder = replace(REPRODUCTIONS, max_statements=_MAX_COPIED)
+    for count, (_, bundle) in enumerate(folder.fetch(version, fetch), 1):
+        size += len(bundle)
         if (key := statements.claimed_key_id(bundle)) and key not in keys:
             keys.add(key)
             size += len(fetch(statements.path_by_key(version, key), statements.MAX_BYTES) or b"")
@@ -73,7 +81,8 @@ def copy_statements(version: Version, fetch: Fetch) -> bool:
 def _finished(bundle: bytes, version: Version) -> datetime.datetime | None:
     """Return when a rebuild ended, if the key that the bundle names has signed a report of it."""
     try:
-        report = parse_report(self_verified(parse_bundle(bundle, ""), ""), "")
+        statement = self_verified(parse_bundle(bundle, ""), where="")
+        report = parse_report(statement, where="")
     except ReleaseError:
         return None
     return report.finished.astimezone(datetime.UTC) if report.version == version else None

@@ -38,9 +38,12 @@ def check_deltas(
         only: the deltas to apply, if an export has left out the others.
     """
     offers = session.channel(channel)
-    for delta in session.differences(channel, version) if only is None else only:
-        ends = (offers.offer(each) for each in (delta.version, version))
-        old, new = (each and each.of_variant(delta.variant) for each in ends)
+    deltas = session.differences(channel, version) if only is None else only
+    for delta in deltas:
+        old_offer = offers.offer(delta.version)
+        old = old_offer.of_variant(delta.variant) if old_offer else None
+        new_offer = offers.offer(version)
+        new = new_offer.of_variant(delta.variant) if new_offer else None
         if old is None or new is None or delta.version in absent:
             continue
         try:
@@ -73,7 +76,8 @@ def _payload(
         if target is None:
             raise NotFoundError(f"{path} is not listed in the trusted metadata")
         paths.append(_local(session, directory, scratch, target))
-    return Payload(offer.version, paths[0], paths[1])
+    slot, uki = paths
+    return Payload(offer.version, slot, uki)
 
 
 def _copy(session: Session, scratch: Path, target: Target) -> Path:

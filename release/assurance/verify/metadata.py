@@ -26,12 +26,13 @@ def check_published_metadata(
         read: downloads the files in place of `Session.unsigned`.
     """
     read = read or session.unsigned
-    held = session.source.has_channel if channels is None else channels.__contains__
+    is_checked = session.source.has_channel if channels is None else channels.__contains__
     snapshot = session.timestamp.snapshot_meta
     named: Mapping[str, MetaFile] = {"snapshot.json": snapshot, **session.snapshot.meta}
     for name, meta in named.items():
         role = name.removesuffix(".json")
-        if role in _ROLES_BELOW_ROOT or held(role.partition("-")[0]):
+        channel = role.partition("-")[0]  # The role of a release is named `CHANNEL-VERSION`.
+        if role in _ROLES_BELOW_ROOT or is_checked(channel):
             yield from _check_role(session, read, role, meta)
     for version in range(1, session.root.version + 1):
         yield from _check_root(session, read, version)
@@ -92,10 +93,10 @@ def _may_be_unpublished(session: Session, version: int) -> bool:
     timestamp, snapshot and targets keys as the trusted root.
     """
     later = range(version + 1, session.root.version + 1)
-    if any(session.unsigned(_root(each), LIMITS.root_max_length) is not None for each in later):
+    if any(session.unsigned(_root(other), LIMITS.root_max_length) is not None for other in later):
         return False
-    for each in range(version - 1, 0, -1):
-        data = session.unsigned(_root(each), LIMITS.root_max_length)
+    for earlier in range(version - 1, 0, -1):
+        data = session.unsigned(_root(earlier), LIMITS.root_max_length)
         if data is not None:
             roles = Metadata[Root].from_bytes(data).signed.roles
             return all(roles[name] == session.root.roles[name] for name in _ROLES_BELOW_ROOT)

@@ -25,9 +25,11 @@ def violations_in_session(
     """Judge some channels as a client sees them. Raises TrustError."""
     now = session.freshness.signed or session.timestamp.expires
     state = read_published(session, now, names)
-    before = {previous_channel(name) for name in names}.intersection(session.channel_names())
-    with suppress(TrustError):  # Only the days need them, and they were not asked for.
-        others = read_published(session, now, sorted(before.difference(names)))
+    previous = {previous_channel(name) for name in names}.intersection(session.channel_names())
+    # The previous channels only show how many days a release has spent there. The caller has not
+    # asked about them, so it is no error if they cannot be read.
+    with suppress(TrustError):
+        others = read_published(session, now, sorted(previous.difference(names)))
         state = replace(state, channels={**state.channels, **others.channels})
 
     def results(offer: Offer) -> ReleaseFacts:
@@ -42,7 +44,7 @@ def violations_in_session(
     found = list(find_violations(state, facts))
     for name in names:
         lists = session.supplement(name, VULNERABILITIES).values()
-        found += _foreign_advisories(state.channels[name], (file.custom for file in lists))
+        found += _outdated_advisories(state.channels[name], (file.custom for file in lists))
     return [violation for violation in found if violation.channel in names]
 
 
@@ -58,7 +60,7 @@ def violations_in_directory(
     found = list(find_violations(published, facts))
     for name, channel in published.channels.items():
         lists = supplements.listed(state, name, VULNERABILITIES).values()
-        found += _foreign_advisories(channel, (file.custom for file in lists))
+        found += _outdated_advisories(channel, (file.custom for file in lists))
     return found
 
 
@@ -66,9 +68,14 @@ def _installed(state: PublishedState) -> list[Offer]:
     return [offer for channel in state.channels.values() for offer in installed_offers(channel)]
 
 
-def _foreign_advisories(channel: ChannelState, lists: Iterable[object]) -> Iterator[Violation]:
+def _outdated_advisories(channel: ChannelState, lists: Iterable[object]) -> Iterator[Violation]:
+    """Yield a violation if a live release's vulnerability list predates the published decisions.
+
+    `lists` has the custom TUF fields of each of the channel's vulnerability lists.
+    """
     live = {str(offer.version) for offer in live_offers(channel)}
-    revisions = (f.get(DECISIONS, 0) for f in map(custom_fields, lists) if f.get("version") in live)
+    of_live = (fields for fields in map(custom_fields, lists) if fields.get("version") in live)
+    revisions = (fields.get(DECISIONS, 0) for fields in of_live)
     if any(revision < channel.decisions.revision for revision in revisions):
         problem = "a release on offer has advisories that do not rest on the published decisions"
         yield Violation(channel.name, problem, f"./strake publish-advisories {channel.name}")

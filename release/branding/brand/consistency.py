@@ -81,8 +81,11 @@ def _check_containers(brand: Brand) -> list[str]:
     problems = []
     if (brand.directory / "Dockerfile").exists() and not (brand.directory / CONTAINERFILE).exists():
         problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
-    files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
-    present = {path.parent.name for found in files for path in found}
+    present = {
+        path.parent.name
+        for file_name in (CONTAINERFILE, "Dockerfile")
+        for path in brand.directory.glob(f"{_IMAGES}/*/{file_name}")
+    }
     for name in sorted({image.name for image in brand.images if not image.target} - present):
         problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
     for name in sorted(present - {image.name for image in brand.images}):
@@ -123,7 +126,7 @@ def _check_default_config(brand: Brand) -> list[str]:
 
 def symlinks(brand: Brand) -> list[str]:
     """Report the symlinks in overlays, which Pants does not carry, each with its replacement."""
-    found = [
+    in_overlays = [
         f"{path.relative_to(brand.directory)} is a symlink, which an overlay cannot have; "
         f"replace it with this line in {_tmpfiles(brand, overlay)}: "
         f"L {shlex.quote(f'/{path.relative_to(overlay)}')} - - - - {path.readlink()}"
@@ -131,12 +134,13 @@ def symlinks(brand: Brand) -> list[str]:
         for path in sorted(overlay.rglob("*"))
         if path.is_symlink()
     ]
-    return found + [
+    in_extensions = [
         f"{path.relative_to(brand.directory)} is a symlink, which an extension cannot have; copy "
         "the file, or enable a unit with Upholds= in a drop-in file of multi-user.target"
         for path in sorted((brand.directory / _EXTENSIONS).rglob("*"))
         if path.is_symlink()
     ]
+    return in_overlays + in_extensions
 
 
 def exposed_files(brand: Brand) -> list[str]:
@@ -151,7 +155,8 @@ def exposed_files(brand: Brand) -> list[str]:
     """
     umask = os.umask(0o077)  # The umask can be read only by setting it.
     os.umask(umask)
-    if umask & stat.S_IROTH or not (brand.directory / "brand.toml").stat().st_mode & stat.S_IROTH:
+    new_files_are_private = umask & stat.S_IROTH
+    if new_files_are_private or not _is_world_readable(brand.directory / "brand.toml"):
         return []
     # Each file, with its overlay and its path in the image. Editors' temporary files are skipped.
     files = [
@@ -171,15 +176,19 @@ def exposed_files(brand: Brand) -> list[str]:
         f"private, add this line to {_tmpfiles(brand, overlay)}, or else run chmod a+r on it: "
         f"z {shlex.quote(f'/{name}')} {stat.S_IMODE(path.stat().st_mode):04o} root root"
         for overlay, path, name in files
-        if not path.stat().st_mode & stat.S_IROTH
+        if not _is_world_readable(path)
         and not overlay_rules.is_private(name)
         and not any(rule.adjusts(name) for rule in rules)
     ]
 
 
+def _is_world_readable(path: Path) -> bool:
+    return bool(path.stat().st_mode & stat.S_IROTH)
+
+
 def _overlays(brand: Brand) -> list[Path]:
     others = (brand.directory / name / "overlay" for name in brand.architectures)
-    return [*filter(None, [brand.overlay]), *others]
+    return [brand.overlay, *others] if brand.overlay else list(others)
 
 
 def _tmpfiles(brand: Brand, overlay: Path) -> Path:

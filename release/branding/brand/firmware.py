@@ -19,38 +19,42 @@ def packages(brand: Brand, base: Lock, catalogue: Catalogue) -> set[str]:
     """Return the packages' names. Raises ReleaseError if a driver is not one of Debian's."""
     if not brand.drivers:
         return set()
-    packed = _packed_modules(base, catalogue)
-    wanted: set[str] = set()
+    compressed = _packed_modules(base, catalogue)
+    module_paths: set[str] = set()
     for pattern in brand.drivers:
-        found = modules.requested(packed, pattern)
+        matching = modules.requested(compressed, pattern)
         # With two architectures, a driver may be for only one of them.
-        if not found and not brand.architectures and catalogue.architecture == NATIVE:
+        if not matching and not brand.architectures and catalogue.architecture == NATIVE:
             raise ReleaseError(
                 f"drivers: Debian's kernel has no module {pattern}",
                 "write the name that modprobe takes; a driver that is built in needs no entry",
             )
-        wanted |= found
+        module_paths |= matching
     needs = modules.with_dependencies(
-        wanted, packed, lambda path: modules.read_needs(lzma.decompress(packed[path]))
+        module_paths, compressed, lambda path: modules.read_needs(lzma.decompress(compressed[path]))
     )
     access = (catalogue.mirror, catalogue.transport, catalogue.store)
     contents = archive.fetch_contents(catalogue.indices[0], _COMPONENT, *access)
-    return providers(
-        {name for need in needs.values() for name in need.firmware}, contents.splitlines()
-    )
+    firmware = {name for need in needs.values() for name in need.firmware}
+    return providers(firmware, contents.splitlines())
 
 
 def providers(firmware: Collection[str], contents: Iterable[str]) -> set[str]:
-    """Return the packages that have one of the files, by the lines of a Contents index."""
+    """Return the packages that have one of the files, by the lines of a Contents index.
+
+    A line has a path and its owners, each as SECTION/PACKAGE, and separated by commas:
+
+        usr/lib/firmware/iwlwifi-cc-a0-77.ucode    non-free-firmware/kernel/firmware-iwlwifi
+    """
     patterns = [name for name in firmware if "*" in name]
     found = set()
     for line in filter(None, contents):
         path, owners = line.rsplit(None, 1)
         name = path.partition("lib/firmware/")[2]
         if name in firmware or any(fnmatchcase(name, pattern) for pattern in patterns):
-            sections = (owner.rpartition("/") for owner in owners.split(","))
+            split_owners = (owner.rpartition("/") for owner in owners.split(","))
             # The other sections have boot loaders and metapackages.
-            found |= {package for section, _, package in sections if section.endswith("kernel")}
+            found |= {package for section, _, package in split_owners if section.endswith("kernel")}
     return found
 
 

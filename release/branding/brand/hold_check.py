@@ -113,14 +113,15 @@ class HoldCheck:
         restored.
         """
         self.require_current()
-        paths = (
+        debian_locks = (
             path.with_name(name)
             for path in _lock_paths(self.root, self._brands(self.root))
             for name in (path.name, sources.FILE, source_lock.NOTICES)
         )
         brands = self._brands(self.root)
-        others = (brand / install_lock.FILE for brand in brands)
-        saved = {path: path.read_bytes() if path.exists() else None for path in (*paths, *others)}
+        install_locks = (brand / install_lock.FILE for brand in brands)
+        paths = (*debian_locks, *install_locks)
+        saved = {path: path.read_bytes() if path.exists() else None for path in paths}
         try:
             yield
             self.require_met()
@@ -142,12 +143,12 @@ class HoldCheck:
         `bases` is the git repository that has both commits.
         """
         product = self._repository.root
-        before, old_packages = _base_at(bases, old, product)
-        after, new_packages = _base_at(bases, new, product)
+        old_versions, old_packages = _base_at(bases, old, product)
+        new_versions, new_packages = _base_at(bases, new, product)
         for hold in _in_force(product):
             # The held package's versions on the old and the new base. They are empty without it.
-            was = before.get(hold.package, set())
-            now = after.get(hold.package, set())
+            was = old_versions.get(hold.package, set())
+            now = new_versions.get(hold.package, set())
             was_broken = max(was, key=Version, default="") != hold.version
             is_repair = was_broken and hold.version in now
             if was and not is_repair:
@@ -157,7 +158,7 @@ class HoldCheck:
                         f"this would {'change' if now else 'remove'} {hold.package}, but {hold}",
                         f"choose another version, or remove the hold from {holds.FILE}",
                     )
-            self._require(hold, after, "that base")
+            self._require(hold, new_versions, "that base")
 
     @property
     def is_hotfix(self) -> bool:

@@ -30,13 +30,14 @@ _FORMER_FLAVOR_KEYS = re.compile(
     r'|\["metal"\] adds images).*\n)*'
     r"[ \t]*(?:metal_only\s*=\s*\w+|(?:add\.)?flavors\s*=\s*\[[^\]]*\]).*\n?"
 )
-_LATER_SECTION = r"(?:(?![ \t]*\[).*\n)*?"
+"""The former keys `metal_only` and `add.flavors`, with the comments that were generated above."""
+_REST_OF_TABLE = r"(?:(?![ \t]*\[).*\n)*?"
 """Any lines before the next table's header."""
 
 
 def require_complete_settings(brand: Brand) -> None:
     """Raise BrandError if the brand's BUILD file has a setting that a build would not see."""
-    if any(_own_settings(call) != ({}, ()) for call in _calls(brand)):
+    if any(targets or package_sets for targets, package_sets in map(_own_settings, _calls(brand))):
         raise BrandError(
             f"the BUILD file of {brand.name} has settings that belong in brand.toml",
             "lock the brand, which moves them",
@@ -81,6 +82,7 @@ def _calls(brand: Brand) -> list[ast.Call]:
 def _own_settings(call: ast.Call) -> tuple[dict[str, str], tuple[str, ...]]:
     """Return the targets of container images by their names, and the further package sets."""
     arguments = dict(zip(_POSITIONAL, call.args, strict=False))
+    # An argument such as `**options` has no name. It may hide settings, so it is evaluated too.
     arguments |= {keyword.arg or "**": keyword.value for keyword in call.keywords}
     own = {name: arguments[name] for name in ("images", "debs", "**") if name in arguments}
     try:
@@ -98,6 +100,7 @@ def _own_settings(call: ast.Call) -> tuple[dict[str, str], tuple[str, ...]]:
 def _with_own_settings(
     text: str, brand: Brand, targets: dict[str, str], package_sets: tuple[str, ...]
 ) -> str:
+    """Insert the settings into the text of brand.toml, and parse the result to check the edit."""
     images = {image.name: image for image in brand.images}
     text = text if text.endswith("\n") else f"{text}\n"
     for name, address in targets.items():
@@ -105,20 +108,22 @@ def _with_own_settings(
             text += f"\n[[container_image]]\nname = {toml.quote(name)}\n"
             images[name] = CarriedImage(name, f"localhost/{name}:latest")
         if not images[name].target:
-            row = rf"\[\[\s*container_image\s*\]\].*\n{_LATER_SECTION}"
-            own_name = rf"[ \t]*name\s*=\s*[\"']{re.escape(name)}[\"'].*\n"
-            text = _inserted(text, row + own_name, f"target = {toml.quote(address)}\n")
+            table_start = rf"\[\[\s*container_image\s*\]\].*\n{_REST_OF_TABLE}"
+            name_line = rf"[ \t]*name\s*=\s*[\"']{re.escape(name)}[\"'].*\n"
+            text = _inserted(text, table_start + name_line, f"target = {toml.quote(address)}\n")
         images[name] = replace(images[name], target=address)
     if package_sets and not brand.package_sets:
         header = r"\[\s*add\s*\].*\n"
-        text += "" if re.search(rf"(?m)^[ \t]*{header}", text) else "\n[add]\n"
+        if not re.search(rf"(?m)^[ \t]*{header}", text):
+            text += "\n[add]\n"
         text = _inserted(text, header, f"package_sets = {json.dumps(package_sets)}\n")
-    wanted = replace(
+    expected = replace(
         brand, images=tuple(images.values()), package_sets=package_sets or brand.package_sets
     )
-    if _parsed(text, brand) != wanted:
+    if _parsed(text, brand) != expected:
         keys = [f'target = "{address}" in its [[container_image]]' for address in targets.values()]
-        keys += [f"package_sets = {json.dumps(package_sets)} in [add]"] if package_sets else []
+        if package_sets:
+            keys.append(f"package_sets = {json.dumps(package_sets)} in [add]")
         raise BrandError(
             f"the settings in the BUILD file of {brand.name} cannot be moved to brand.toml",
             f"set {' and '.join(keys)}, and remove {_MACRO}() from BUILD",
@@ -127,6 +132,7 @@ def _with_own_settings(
 
 
 def _inserted(text: str, after: str, line: str) -> str:
+    """Insert a line after the first match of the pattern `after` at the start of a line."""
     return re.sub(rf"(?m)^[ \t]*{after}", lambda found: found[0] + line, text, count=1)
 
 

@@ -50,7 +50,8 @@ def lock_packages(
     """
     wheels.update(root, brand, debian_architectures(brand), keep_versions=keep_versions)
     by_architecture: dict[str, Resolved] = {}
-    for name in debian_architectures(brand) if brand.packages else ():
+    to_lock = debian_architectures(brand) if brand.packages else ()
+    for name in to_lock:
         base = locks.load(commands.lock_path(root, name))
         before = load_brand_lock(brand, name)
         catalogue = commands.open_catalogue(root, store, architecture=name)
@@ -61,19 +62,19 @@ def lock_packages(
         # Keep the old lock if only the mirror's date has changed.
         is_same = replace(resolved.lock, suites=before.suites) == before
         by_architecture[name] = replace(resolved, lock=before) if is_same else resolved
-    new = {name: resolved.lock for name, resolved in by_architecture.items()}
+    new_locks = {name: resolved.lock for name, resolved in by_architecture.items()}
     replaced = {package for resolved in by_architecture.values() for package in resolved.replaced}
-    for line in record_installation(root, store, brand, new, replaced):
+    for line in record_installation(root, store, brand, new_locks, replaced):
         note(line)
     for name in locks.ARCHITECTURES:
         path = lock_path(brand, name)
-        if name in new:
+        if name in new_locks:
             path.parent.mkdir(exist_ok=True)
-            files.write(path, locks.dump(new[name]).encode())
+            files.write(path, locks.dump(new_locks[name]).encode())
         else:
             path.unlink(missing_ok=True)
     modules.update_extensions(brand)
-    return new.get(NATIVE, _EMPTY_LOCK)
+    return new_locks.get(NATIVE, _EMPTY_LOCK)
 
 
 def record_installation(
@@ -142,9 +143,10 @@ def require_current_format(root: Path, brand: Brand) -> None:
             command=f"{command} --keep-versions",
         )
     for own in (lock, module_lock.load(brand)):
-        if own.suites and not own.is_of(
-            suite := locks.load(commands.lock_path(root)).suites[0].name
-        ):
+        if not own.suites:
+            continue
+        suite = locks.load(commands.lock_path(root)).suites[0].name
+        if not own.is_of(suite):
             raise BrandError(
                 f"{brand.name} was locked for Debian {own.suites[0].name}, but the base is {suite}",
                 "lock the brand again",
@@ -188,7 +190,8 @@ def unlocked(root: Path, brand: Brand) -> list[str]:
         locked += (package for package in packages if BRAND in package.sets)
     present = {package.local_path or package.name for package in locked}
     present.update(f"{package.name}={package.version}" for package in locked)
-    locked_for = load_brand_lock(brand).wanted.get(TOOLS)
-    if locked_for and locked_for == resolution.digests(root, brand)[TOOLS]:
+    # Drivers and wheels are not in the lock by these names, but the digest under TOOLS covers them.
+    locked_digest = load_brand_lock(brand).wanted.get(TOOLS)
+    if locked_digest and locked_digest == resolution.digests(root, brand)[TOOLS]:
         present.update(brand.drivers, filter(package_settings.is_wheel, brand.packages))
     return [name for name in (*brand.packages, *brand.drivers) if name not in present]

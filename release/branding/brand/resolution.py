@@ -61,15 +61,15 @@ def resolve_packages(
     """
     # `own` are the brand's .deb files, which always keep their versions.
     own = _local_packages(brand, catalogue)
-    needed = firmware.packages(brand, base, catalogue)
+    firmware_packages = firmware.packages(brand, base, catalogue)
     kept = {package.name: package for package in held if _can_be_kept(package, brand)} | own
     archives = tuple(_archive_indices(brand, catalogue))
     try:
         solver = _Solver(root, brand, base, catalogue, archives)
-        resolved = solver.solve(own, kept, needed)
+        resolved = solver.solve(own, kept, firmware_packages)
     except BrandPackagesError:  # As on Debian, contrib and non-free are used only on request.
         solver = _Solver(root, brand, base, catalogue.with_all_components, archives)
-        resolved = solver.solve(own, kept, needed)
+        resolved = solver.solve(own, kept, firmware_packages)
     # The metal flavor adds packages to the base, and the brand may need one of those too. An image
     # cannot have two versions of one package. So if the brand got another version than the metal
     # flavor has, resolve again, with every shared package held at the metal flavor's version.
@@ -77,7 +77,7 @@ def resolve_packages(
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
         as_in_metal = {package.name: metal[package.name] for package in shared}
-        resolved = solver.solve(own, kept | as_in_metal | own, needed)
+        resolved = solver.solve(own, kept | as_in_metal | own, firmware_packages)
     return resolved
 
 

@@ -21,8 +21,9 @@ PRIVATE = Path("trust/private/secure-boot.pem")
 """The private key. It is in the git-ignored directory that also holds release signing keys."""
 CERTIFICATE = Path("keys/own-secure-boot.crt")
 _VALIDITY_DAYS = 7300
-_MAX_COMMON_NAME, _NAME_SUFFIX = 64, " Secure Boot"
-"""The maximum length of a common name (RFC 5280, appendix A.1), and the suffix of ours."""
+_MAX_COMMON_NAME = 64
+"""The maximum length of a common name (RFC 5280, appendix A.1)."""
+_NAME_SUFFIX = " Secure Boot"
 
 _KEYS = re.compile(r"(?m)^[ \t]*\[[ \t]*keys[ \t]*\]")
 _VALUE = r"""(?:"[^"\n]*"|'[^'\n]*'|true|false)"""

@@ -80,12 +80,9 @@ def use_service_key(
         raise _changes_certificate(brand)
     certificate = _certificate(brand, key, now)
     # The new certificate gets the first free file name, so that none is overwritten.
-    names = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
-    new = next(
-        name
-        for name in itertools.chain([CERTIFICATE], names)
-        if not (brand.directory / name).exists()
-    )
+    numbered = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
+    names = itertools.chain([CERTIFICATE], numbered)
+    new = next(name for name in names if not (brand.directory / name).exists())
     (brand.directory / new).parent.mkdir(exist_ok=True)
     files.write(brand.directory / new, certificate)
     settings.rewrite(path, with_own_key(path, str(key.uri), new))
@@ -130,6 +127,8 @@ def _certificate(brand: Brand, key: ServiceKey, now: datetime.datetime) -> bytes
     content = draft.tbs_certificate_bytes
     # A certificate is a DER sequence of three elements: content, algorithm and signature.
     _, algorithm, _ = der.elements(der.split(draft.public_bytes(Encoding.DER))[0])
-    signature = der.encode(_BIT_STRING, b"\0", key.sign_sha256(hashlib.sha256(content).digest()))
+    no_unused_bits = b"\0"  # The first byte of a bit string.
+    digest = hashlib.sha256(content).digest()
+    signature = der.encode(_BIT_STRING, no_unused_bits, key.sign_sha256(digest))
     signed = der.encode(_SEQUENCE, content, der.encode(*algorithm), signature)
     return x509.load_der_x509_certificate(signed).public_bytes(Encoding.PEM)

@@ -120,9 +120,8 @@ class _Scanner:
         if found:
             return found
         unpacker = Unpacker(limit)
-        found = next(
-            filter(None, self._scan_extracted(unpacker, location, data, complete=complete)), ()
-        )
+        matches = self._scan_extracted(unpacker, location, data, complete=complete)
+        found = next(filter(None, matches), ())
         self.skipped += unpacker.skipped
         return found
 

@@ -204,13 +204,11 @@ class Trial:
 
 def _contains_new_id(layer: Installed, path: str, old: InstallLock, new: InstallLock) -> bool:
     """Return whether a file contains, in decimal, a UID or GID that is in `new` but not `old`."""
-    numbers = {*new.users.values(), *new.groups.values()} - {
-        *old.users.values(),
-        *old.groups.values(),
-    }
+    old_ids = {*old.users.values(), *old.groups.values()}
+    added_ids = {*new.users.values(), *new.groups.values()} - old_ids
     node = layer.nodes.get(path)
     data = node.blob.read() if node and node.blob else b""
-    return any(b"%d" % number in data for number in numbers)
+    return any(b"%d" % number in data for number in added_ids)
 
 
 def differs(first: Node | None, second: Node | None) -> bool:
@@ -233,11 +231,12 @@ def with_hostname(second: Installed, replaced: Collection[str]) -> Iterator[str]
     found in the `second` installation, which has a distinctive host name. The paths in `replaced`
     are skipped, because the brand's overlay overwrites them.
     """
-    if found := [
+    found = [
         f"/{path}"
         for path, node in sorted(second.nodes.items())
         if path not in replaced and _has_hostname(node)
-    ]:
+    ]
+    if found:
         yield (
             f"these files call every machine localhost: {', '.join(found)}; put your own into the"
             " overlay, or list them in a [[first_boot]] table of brand.toml"
@@ -291,9 +290,8 @@ def _metal_ids(root: Path) -> tuple[dict[str, int], dict[str, int]]:
 def _changes(before: InstallLock, after: InstallLock) -> Iterator[str]:
     for name in sorted(set(after.replaced) - set(before.replaced)):
         yield f"{name} is left out of the image, because one of your packages replaces it"
-    if users := [
-        f"{name} ({uid})" for name, uid in after.users.items() if name not in before.users
-    ]:
+    users = [f"{name} ({uid})" for name, uid in after.users.items() if name not in before.users]
+    if users:
         yield f"new users in {install_lock.FILE}: {', '.join(users)}"
     if privileged := sorted(set(after.privileged) - set(before.privileged)):
         yield f"these programs run with privileges, as on Debian: {', '.join(privileged)}"
@@ -331,13 +329,16 @@ def _not_enabled(root: Path, brand: Brand, units: Iterable[str]) -> list[str]:
     rules_of_presets = presets.parse_presets({path.name: textfile.read(path) for path in paths})
     choices = [rule for rule in rules_of_presets if (rule.action, rule.pattern) != ("disable", "*")]
     script = "".join(map(textfile.read, brand.directory.glob("Containerfile")))
-    return [
-        unit
-        for unit in units
-        if not any(
+
+    def has_preset(unit: str) -> bool:
+        return any(
             fnmatchcase(name, rule.pattern)
             for rule in choices
             for name in (unit, presets.template(unit))
         )
-        and not re.search(rf"systemctl .*\b{re.escape(unit.removesuffix('.service'))}\b", script)
-    ]
+
+    def has_command(unit: str) -> bool:
+        name = re.escape(unit.removesuffix(".service"))
+        return re.search(rf"systemctl .*\b{name}\b", script) is not None
+
+    return [unit for unit in units if not has_preset(unit) and not has_command(unit)]

@@ -24,6 +24,8 @@ _EROFS = slice(1024, 1028), b"\xe2\xe1\xf5\xe0"
 """`_TAR` and `_EROFS` each have the position of the format's magic number, and that number."""
 _CPIO = b"070701"
 _CPIO_HEADER = 110
+_CPIO_FILE_SIZE = slice(54, 62)
+_CPIO_NAME_LENGTH = slice(94, 102)
 _UNSUPPORTED: Mapping[bytes, str] = {
     b"\x04\x22\x4d\x18": "LZ4",
     b"\x1f\x9d": "compress",
@@ -132,22 +134,22 @@ class Unpacker:
         complete: bool,
     ) -> Iterator[ExtractedFile]:
         """Decompress a stream, including any streams that are concatenated to it."""
-        found = []
+        chunks = []
         while data.startswith(magic) and self._remaining > 0:
             stream = opener()
             try:
-                found.append(stream.decompress(data, self._remaining))
+                chunks.append(stream.decompress(data, self._remaining))
             except OSError, zlib.error, lzma.LZMAError, zstd.ZstdError:
                 self._skip(location, f"invalid {kind} data")
                 break
-            self._remaining -= len(found[-1])
+            self._remaining -= len(chunks[-1])
             if not stream.eof:
                 if self._remaining > 0 and complete:
                     self._skip(location, f"truncated {kind} stream")
                 break
             data = stream.unused_data
         self._note_limit(location, complete=complete)
-        yield ExtractedFile(location, "", b"".join(found))
+        yield ExtractedFile(location, "", b"".join(chunks))
 
     def _zip(self, location: str, data: bytes, *, complete: bool) -> Iterator[ExtractedFile]:
         try:
@@ -195,11 +197,12 @@ class Unpacker:
         offset = 0
         try:
             while data.startswith(_CPIO, offset):
-                # The header has the file's size at byte 54, and the length of its name at byte 94,
-                # each as eight hex digits. That length includes the name's final NUL.
-                size, name_length = (int(data[offset + n : offset + n + 8], 16) for n in (54, 94))
-                name = data[offset + _CPIO_HEADER : offset + _CPIO_HEADER + name_length - 1]
-                start = _align4(offset + _CPIO_HEADER + name_length)
+                name_start = offset + _CPIO_HEADER
+                header = data[offset:name_start]
+                size = int(header[_CPIO_FILE_SIZE], 16)
+                name_length = int(header[_CPIO_NAME_LENGTH], 16)  # It includes the final NUL.
+                name = data[name_start : name_start + name_length - 1]
+                start = _align4(name_start + name_length)
                 yield ExtractedFile(
                     location, name.decode("utf-8", "replace"), data[start : start + size]
                 )
@@ -216,8 +219,8 @@ class Unpacker:
 
 
 def _is_container(data: bytes) -> bool:
-    begins = (*_STREAMS, *_UNSUPPORTED)
-    return data.startswith(begins) or _has_directories(data) or _is_zip(data)
+    magics = (*_STREAMS, *_UNSUPPORTED)
+    return data.startswith(magics) or _has_directories(data) or _is_zip(data)
 
 
 def _has_directories(data: bytes) -> bool:

@@ -39,8 +39,12 @@ environment = markers.default_environment() | json.loads(sys.argv.pop(1))
 markers.default_environment = environment.copy
 runpy.run_module("pip", run_name="__main__")
 """
-"""Whatever its options say, pip evaluates a marker such as `python_version` for its own Python."""
+"""A script that runs pip with the environment markers in its first argument.
+
+Whatever its options say, pip would evaluate a marker such as `python_version` for its own Python.
+"""
 _OF_THIS_HOST = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
+"""The files in .dist-info that describe pip's installation on this host, and are left out."""
 
 Files = Mapping[str, tuple[int, bytes]]
 """The mode and content of files, by path."""
@@ -67,21 +71,21 @@ def update(
 
     `root` is the source tree. Raises WheelError, and changes nothing then.
     """
-    before = {path for name in _MACHINES for path in packaged(brand.directory, name)}
+    old_paths = {path for name in _MACHINES for path in packaged(brand.directory, name)}
     debs: dict[str, bytes] = {}
     if wanted := list(filter(is_wheel, brand.packages)):
         image = lock.load(commands.lock_path(root)).packages
-        (python,) = (package.version for package in image if package.name == "python3")
+        (python_version,) = (package.version for package in image if package.name == "python3")
         with tempfile.TemporaryDirectory(prefix="strake-wheels-") as work:
             run([sys.executable, "-m", "venv", work])
             for name in architectures:
-                pip = _Pip(Path(work), brand.directory, python.partition("-")[0], name)
+                pip = _Pip(Path(work), brand.directory, python_version.partition("-")[0], name)
                 kept = packaged(brand.directory, name) if keep_versions else []
                 debs |= _as_debs(pip.install(wanted, kept), name)
     for path, data in debs.items():
         (brand.directory / DIRECTORY).mkdir(exist_ok=True)
         files.write(brand.directory / path, data)
-    for path in before - debs.keys():
+    for path in old_paths - debs.keys():
         (brand.directory / path).unlink()
 
 
@@ -97,15 +101,19 @@ class _Pip:
     def install(self, wanted: Iterable[str], kept: Iterable[str]) -> Path:
         """Return a directory with the libraries. They keep the versions in `kept`, if they can."""
         requirements = [item.removeprefix(PYPI) for item in wanted if self._is_for_machine(item)]
+        # The file names in `kept` look like pypi-flask_3.1.0_amd64.deb.
         pins = (PurePosixPath(path).name.removeprefix(_PREFIX).split("_") for path in kept)
         constraints = self.work / "constraints.txt"
-        constraints.write_text("".join(f"{name}=={unquote(kept)}\n" for name, kept, _ in pins))
+        constraints.write_text(
+            "".join(f"{name}=={unquote(version)}\n" for name, version, _ in pins)
+        )
         if constraints.stat().st_size:
             with suppress(WheelError):
                 return self._install("--constraint", str(constraints), *requirements)
         return self._install(*requirements)
 
     def _is_for_machine(self, item: str) -> bool:
+        """Return whether a requirement is anything but a wheel file of another architecture."""
         others = (name for key, name in _MACHINES.items() if key != self.architecture)
         return not item.endswith(tuple(f"_{name}.whl" for name in others))
 
@@ -149,14 +157,14 @@ def _as_debs(target: Path, architecture: str) -> dict[str, bytes]:
             "Depends": "python3",
             "Description": f"The Python library {distribution.name}",
         }
-        own = _files_of(info, name)
+        contents = _files_of(info, name)
         # Two distributions may have one file, such as a namespace's __init__.py. dpkg refuses that.
-        own = {path: entry for path, entry in own.items() if path not in taken}
-        taken.update(own)
+        contents = {path: entry for path, entry in contents.items() if path not in taken}
+        taken.update(contents)
         members = (
             ("debian-binary", b"2.0\n"),
             ("control.tar.xz", _tar({"control": (0o644, deb822.dump(control).encode())})),
-            ("data.tar.xz", _tar(own)),
+            ("data.tar.xz", _tar(contents)),
         )
         debs[f"{DIRECTORY}/{name}_{quote(version, '+')}_{architecture}.deb"] = ar(members)
     return debs
@@ -179,7 +187,9 @@ def _files_of(info: Path, package: str) -> Files:
         if listed.startswith("../../bin/"):
             data = re.sub(rb"\A#!.*python.*", b"#!/usr/bin/python3", data)
         path = f"usr/{relative}" if listed.startswith("../../") else f"{WHEELS}/{relative}"
-        found[path] = 0o755 if os.access(source, os.X_OK) else 0o644, data
+        mode = 0o755 if os.access(source, os.X_OK) else 0o644
+        found[path] = (mode, data)
+    # Without a licence file, the notice is the header fields of METADATA.
     notice = b"\n".join(licences) or (info / "METADATA").read_bytes().partition(b"\n\n")[0]
     return found | {f"usr/share/doc/{package}/copyright": (0o644, notice)}
 
@@ -188,7 +198,7 @@ def _tar(contents: Files) -> bytes:
     directories = {str(parent) for path in contents for parent in PurePosixPath(path).parents}
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        for path in sorted(directories - {"."} | contents.keys()):
+        for path in sorted((directories - {"."}) | contents.keys()):
             member = tarfile.TarInfo(f"./{path}")
             member.mode, data = contents.get(path, (0o755, b""))
             member.type = tarfile.REGTYPE if path in contents else tarfile.DIRTYPE

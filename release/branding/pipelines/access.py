@@ -203,8 +203,8 @@ def _policy(statements: Sequence[Mapping[str, object]]) -> str:
 
 def _word(text: str) -> str:
     """Quote a text for the shell, with shell variables in the place of @ACCOUNT@ and @BRANCH@."""
-    # `shlex.quote` adds no quotes to a harmless text, but the replacements below rely on them. An
-    # added space forces the quotes, and `[:-2]` removes that space with the closing quote.
-    quoted = shlex.quote(f"{text} ")[:-2] + "'"
+    # `shlex.quote` adds no quotes to a harmless text, but the replacements below rely on them. So a
+    # space is added to force the quotes, and is then removed again.
+    quoted = shlex.quote(f"{text} ").removesuffix(" '") + "'"
     quoted = quoted.replace(_ACCOUNT, "'\"$AWS_ACCOUNT_ID\"'")
     return quoted.replace("@BRANCH@", "'\"${DEFAULT_BRANCH:-main}\"'")

@@ -104,8 +104,8 @@ def _job(job: Job, pipeline: Pipeline, settings: Settings) -> dict[str, object]:
         "if": _condition(job, pipeline),
         "runs-on": job.runner if job.is_hosted else ["self-hosted", label],
         "timeout-minutes": job.minutes,
-        "environment": job.identity and job.identity.name,
-        "concurrency": must_queue and group,
+        "environment": job.identity.name if job.identity else None,
+        "concurrency": group if must_queue else None,
         "permissions": {"contents": "read"} | ({"id-token": "write"} if job.logins else {}),
         "steps": list(_steps(job, pipeline, settings)),
     }

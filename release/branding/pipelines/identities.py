@@ -6,7 +6,7 @@ role in Vault or AWS.
 
 import posixpath
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from release.branding.pipelines.errors import PipelineError
@@ -92,8 +92,9 @@ class BrandKeys:
         role's threshold, and none of them may also be a root or targets key, which stay offline.
         """
         if role == SECURE_BOOT:
-            uris: Mapping[str, str] = {role: self.secure_boot} if self.secure_boot else {}
-            return [self._key(name, uri, self.brand_directory) for name, uri in uris.items()]
+            if not self.secure_boot:
+                return []
+            return [self._key(role, self.secure_boot, self.brand_directory)]
         entries = [entry for entry in self.keyring.keys_for(role) if entry.uri]
         if len(entries) < self.keyring.threshold(role):
             raise PipelineError(
@@ -102,9 +103,8 @@ class BrandKeys:
                 "set the uri of each key that signs in CI",
             )
         for entry in entries:
-            if offline := [
-                offline_role for offline_role in _OFFLINE if offline_role in entry.roles
-            ]:
+            offline = [offline_role for offline_role in _OFFLINE if offline_role in entry.roles]
+            if offline:
                 raise PipelineError(
                     f"{entry.name} signs {role}, but is also a {offline[0]} key, which no job gets",
                     f"give {role} a key of its own",
@@ -119,8 +119,11 @@ class BrandKeys:
                     f"the variable {secret!r} of the key {name} cannot be a CI secret",
                     "use capitals, digits and _, and do not begin with GITHUB_ or CI_",
                 )
-        if key.file and self._by_secret.setdefault(key.secrets[0], key).file != key.file:
-            raise PipelineError(f"two keys would share the secret {key.secrets[0]}", "rename one")
+        if key.file:
+            secret = key.secrets[0]
+            first_user = self._by_secret.setdefault(secret, key)
+            if first_user.file != key.file:
+                raise PipelineError(f"two keys would share the secret {secret}", "rename one")
         return key
 
     def _located(self, name: str, uri: str, base: str) -> JobKey:

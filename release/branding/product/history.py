@@ -89,12 +89,12 @@ class History:
             ProductError: the commit changes files of the base.
         """
         product_commits = {merged: own for own, merged in self.known.items()}
-        found = Commit.parse(self.git.read_object("commit", commit))
-        parents = tuple(product_commits[parent] for parent in found.parents)
-        content = self._read_tree(self._lookup(found.tree, BRANDS / self.name).id)
-        content[VERSION] = self._lookup(found.tree, versions.FILE)
+        original = Commit.parse(self.git.read_object("commit", commit))
+        parents = tuple(product_commits[parent] for parent in original.parents)
+        content = self._read_tree(self._lookup(original.tree, BRANDS / self.name).id)
+        content[VERSION] = self._lookup(original.tree, versions.FILE)
         translated = self._store(
-            Commit(self._write_tree(content), parents, found.headers, found.message)
+            Commit(self._write_tree(content), parents, original.headers, original.message)
         )
         # Only the product's files were kept. If translating them back gives another commit, the
         # original had other changes too.
@@ -126,29 +126,28 @@ class History:
         gets the base commit as a parent. So in the merged history, an update of the base looks like
         a merge of it.
         """
-        found = Commit.parse(self.git.read_object("commit", commit))
-        base = self._base(found.tree)
+        original = Commit.parse(self.git.read_object("commit", commit))
+        base = self._base(original.tree)
         if base is None:
             return None
-        product_parents = [parent for parent in found.parents if parent in self.known]
+        product_parents = [parent for parent in original.parents if parent in self.known]
         parents = [self.known[parent] for parent in product_parents]
         if not product_parents or self.base(product_parents[0]) != base:
             parents.append(base)
-        content = self._read_tree(found.tree)
+        content = self._read_tree(original.tree)
         version = content.pop(VERSION, None)
         tree = self._tree(base)
         tree = self._put(tree, BRANDS / self.name, Entry(_TREE_MODE, self._write_tree(content)))
         if version:
             tree = self._put(tree, versions.FILE, version)
-        return self._store(Commit(tree, tuple(parents), found.headers, found.message))
+        return self._store(Commit(tree, tuple(parents), original.headers, original.message))
 
     def _base(self, tree: str) -> str | None:
         entry = self._read_tree(tree).get(settings.FILE)
         if entry is None:
             return None
-        return settings.parse(
-            self.git.read_object("blob", entry.id).decode("utf-8-sig")
-        ).base.commit
+        text = self.git.read_object("blob", entry.id).decode("utf-8-sig")
+        return settings.parse(text).base.commit
 
     def _tree(self, commit: str) -> str:
         return Commit.parse(self.git.read_object("commit", commit)).tree
@@ -171,8 +170,10 @@ class History:
         first, *rest = PurePosixPath(path).parts
         content = self._read_tree(tree) if tree else {}
         if rest:
-            below = content.get(first)
-            entry = Entry(_TREE_MODE, self._put(below.id if below else None, Path(*rest), entry))
+            subtree = content.get(first)
+            entry = Entry(
+                _TREE_MODE, self._put(subtree.id if subtree else None, Path(*rest), entry)
+            )
         return self._write_tree({**content, first: entry})
 
     def _read_tree(self, tree: str) -> dict[str, Entry]:
@@ -182,16 +183,15 @@ class History:
         """
         content = self.git.read_object("tree", tree)
         id_bytes = len(tree) // 2  # `tree` is itself an ID, in hex: SHA-1 or SHA-256.
-        found: dict[str, Entry] = {}
-        at = 0
-        while at < len(content):
-            end = content.index(b"\0", at)
-            mode, _, name = content[at:end].partition(b" ")
-            at = end + 1 + id_bytes
-            found[name.decode("utf-8", "surrogateescape")] = Entry(
-                mode, content[end + 1 : at].hex()
-            )
-        return found
+        entries: dict[str, Entry] = {}
+        offset = 0
+        while offset < len(content):
+            nul = content.index(b"\0", offset)
+            mode, _, name = content[offset:nul].partition(b" ")
+            offset = nul + 1 + id_bytes
+            object_id = content[nul + 1 : offset].hex()
+            entries[name.decode("utf-8", "surrogateescape")] = Entry(mode, object_id)
+        return entries
 
     def _write_tree(self, content: Mapping[str, Entry]) -> str:
         rows = [(name.encode("utf-8", "surrogateescape"), entry) for name, entry in content.items()]
