@@ -107,8 +107,8 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
         RefusedError: the user asks to drop a flavor or an architecture that the release has. A
             channel cannot get only a part of a release.
     """
-    has = {files.variant.name for files in offer.all_files}
-    if kept := sorted(name for name in has if variant_loss(name) in waived):
+    included = {files.variant.name for files in offer.all_files}
+    if kept := sorted(name for name in included if variant_loss(name) in waived):
         label = variants.named(kept[0]).label
         raise RefusedError(
             f"{offer.version} has {label}, and a channel gets all of a release",
@@ -117,7 +117,7 @@ def variant_losses(channel: ChannelState, offer: Offer, waived: Collection[str])
     if (previous := upgraded_from(channel.listing, offer.version)) is None:
         return
     for variant in (files.variant for files in previous.all_files):
-        if variant.name in has:
+        if variant.name in included:
             continue
         setting = f'with architectures = ["{variant}"] in [add] of brand.toml'
         if variant.is_x86:

@@ -1,7 +1,8 @@
 """Update barriers. They belong to the channel, and each offer names the highest that applies.
 
-Machines install a barrier whatever its own percentage is. So a release that needs a barrier can be
-offered only while that barrier goes to all machines.
+A barrier is a release that a machine must reach before it installs a later one. Machines install a
+barrier whatever its own percentage is. So a release that needs a barrier can be offered only while
+that barrier goes to all machines.
 """
 
 from collections.abc import Sequence
@@ -47,23 +48,27 @@ def with_all_barriers(
     version: Version,
     wanted: Version | None = None,
 ) -> ChannelState:
-    """Add `wanted`, and what a release and each barrier before it need in earlier channels.
+    """Give a release the barrier `wanted`, and the barrier that it has in the `upstream` channels.
 
-    If this channel has skipped such a barrier, its next release stands in for it.
+    Its barrier may have a barrier upstream too, so the same is done for that one, and so on.
     """
     oldest = channel.versions[0]
     while True:
         channel = with_barrier(_with_inherited_barrier(channel, upstream, version), version, wanted)
-        step = barrier_for(channel, version)
-        if not (step and oldest < step < version and channel.listing.offer(step)):
+        barrier = barrier_for(channel, version)
+        if not (barrier and oldest < barrier < version and channel.listing.offer(barrier)):
             return channel
-        version = step
+        version = barrier
         wanted = None
 
 
 def _with_inherited_barrier(
     channel: ChannelState, upstream: Sequence[ChannelState], version: Version
 ) -> ChannelState:
+    """Record the highest barrier that a release has upstream, unless this channel has lifted it.
+
+    If this channel has skipped that barrier, its next release with the same changes stands in.
+    """
     needed = {
         barrier.version
         for other in upstream
@@ -81,17 +86,19 @@ def _with_inherited_barrier(
     nearest = min(
         (other for other in later if _contains(other, highest, upstream)), default=highest
     )
-    return (
-        channel if nearest in channel.lifted else with_recorded(channel, Barrier(nearest, version))
-    )
+    if nearest in channel.lifted:
+        return channel
+    return with_recorded(channel, Barrier(nearest, version))
 
 
 def _contains(later: Version, barrier: Version, upstream: Sequence[ChannelState]) -> bool:
     """Return whether a higher version is known to have a barrier's changes.
 
-    Hotfixes branch off, so that takes the main line, or a channel that has compared the two.
+    A hotfix branches off, so a higher version need not have its changes. The barrier must be on
+    the main line, or an upstream channel must have had both releases.
     """
-    if not barrier.branch and (later.build > barrier.build or not barrier.patch):
+    is_on_main_line = not barrier.branch
+    if is_on_main_line and (later.build > barrier.build or not barrier.patch):
         return True
     return any({barrier, later} <= set(channel.versions) for channel in upstream)
 
@@ -107,19 +114,19 @@ def without_barrier(channel: ChannelState, version: Version) -> ChannelState:
 
 
 def overruled_rollouts(channel: ChannelState) -> set[tuple[Version, Version]]:
-    """Return each offered release with a barrier on its path that does not go to all machines."""
+    """Return (release, barrier) for each barrier below 100 % on the path to an offered release."""
     oldest = min(channel.versions, default=None)
     rollouts = {offer.version: offer.rollout for offer in channel.offers}
-    limited: dict[Version | None, set[Version]] = {}
-    for offer in reversed(channel.offers):
-        on_path = limited[offer.version] = set(limited.get(offer.barrier, ()))
+    limited_on_path: dict[Version | None, set[Version]] = {}
+    for offer in reversed(channel.offers):  # Oldest first, so its barrier's entry is complete.
+        limited_on_path[offer.version] = set(limited_on_path.get(offer.barrier, ()))
         if offer.barrier and offer.barrier != oldest and rollouts.get(offer.barrier, 100) < 100:
-            on_path.add(offer.barrier)
+            limited_on_path[offer.version].add(offer.barrier)
     return {
         (offer.version, barrier)
         for offer in channel.offers
         if offer.rollout
-        for barrier in limited[offer.version]
+        for barrier in limited_on_path[offer.version]
     }
 
 

@@ -44,8 +44,8 @@ def open_blockers(
         key for finding in at_entry.findings if finding.waiver for key in _waiver_keys(finding)
     }
     waived.update(channel.history_of(version).waived)
-    found = _blockers(state, channel, version, facts)
-    return [finding for finding in found if not waived.issuperset(_waiver_keys(finding))]
+    blockers = _blockers(state, channel, version, facts)
+    return [finding for finding in blockers if not waived.issuperset(_waiver_keys(finding))]
 
 
 def describe_blocker(finding: Finding) -> str:
@@ -71,12 +71,10 @@ def requalified(
     channel = state.channel(request.channel)
     version = request.version
     today = admission.qualification(state, proposal, channel.name, version, request.facts, now)
-    findings = {
-        finding.name: finding
-        if _is_due(channel, request, finding)
-        else Finding(finding.name, Status.NOT_APPLICABLE)
-        for finding in today.findings
-    }
+    findings: dict[str, Finding] = {}
+    for finding in today.findings:
+        is_due = _is_due(channel, request, finding)
+        findings[finding.name] = finding if is_due else Finding(finding.name, Status.NOT_APPLICABLE)
     for finding in open_blockers(state, channel, version, request.facts):
         findings[finding.name] = finding
     judged = Record(tuple(findings.values()))
@@ -102,9 +100,9 @@ def refuse_blocked_barriers(
     were already installing before the change is not examined.
     """
     old = state.channel(new.name)
-    known = {offer.version for offer in installed_offers(old)}
+    already_installed = {offer.version for offer in installed_offers(old)}
     for offer in installed_offers(new):
-        if offer.version in known or offer.version == subject:
+        if offer.version in already_installed or offer.version == subject:
             continue
         for finding in open_blockers(state, new, offer.version, facts_of(new.name, offer)):
             raise RefusedError(
@@ -132,7 +130,8 @@ def with_safe_fallback(
     for offer in new.offers:
         if offer.version == subject or after.get(offer.version, 0) <= before.get(offer.version, 0):
             continue
-        if reason := next(_reasons_against_path(state, new, offer, facts_of), ""):
+        reason = next(_reasons_against_path(state, new, offer, facts_of), "")
+        if reason:
             new = new.with_paused({offer.version})
             behind = barriers.offered_behind(new, offer.version)
             new = new.with_paused(behind)
@@ -191,7 +190,8 @@ def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> boo
     require in that week, and that has never run on it.
     """
     history = channel.history_of(request.version)
-    at_entry = {f.name: f for f in channel.records.get(request.version, Record(())).findings}
+    record = channel.records.get(request.version, Record(()))
+    at_entry = {recorded.name: recorded for recorded in record.findings}
     if finding.name == DAMAGED or (finding.name in at_entry and at_entry[finding.name].waiver):
         return False
     if set(history.waived).issuperset(_waiver_keys(finding)):

@@ -90,9 +90,10 @@ def relevant(
     requirement: Requirement, results: Results, previous: str, now: datetime.datetime | None = None
 ) -> dict[str, Result]:
     """Return the results that count. `previous` is the manifest digest of `upgraded_from`."""
+    oldest_first = sorted(results.items(), key=lambda item: (item[1].finished, item[0]))
     return {
         digest: result
-        for digest, result in sorted(results.items(), key=lambda item: (item[1].finished, item[0]))
+        for digest, result in oldest_first
         if result.check == requirement.name
         and (result.outcome is Outcome.FAILED or not _why_stale(requirement, result, previous, now))
     }
@@ -104,6 +105,7 @@ def _why_stale(
     """Return why a result no longer counts, or "" if it does. Without `now`, none expires."""
     if _ran_other_check(requirement, result):
         return "its command has changed since it ran"
+    # A result that names a previous release is an upgrade too, if the destination has one.
     is_upgrade = requirement.upgrade or bool(result.previous and previous)
     if is_upgrade and result.previous != previous:
         return "it did not run against the channel's current release"
@@ -139,19 +141,7 @@ def judge_check(
 
     passes = having(Outcome.PASSED, Outcome.RETRIED)
     failures = having(Outcome.FAILED)
-    failed_from_current = {
-        digest for digest, run in failures.items() if previous and run.previous == previous
-    }
-    # The digests of the failures that a retry has passed. An upgrade that failed from the
-    # destination's current release is settled only by a retry from that same release.
-    settled = {
-        digest
-        for run in runs
-        if run.outcome in (Outcome.PASSED, Outcome.RETRIED)
-        and not _ran_other_check(requirement, run)
-        for digest in run.retries
-        if digest not in failed_from_current or run.previous == previous
-    }
+    settled = _settled_failures(requirement, runs, failures, previous)
     if unsettled := [run for digest, run in failures.items() if digest not in settled]:
         return finding(Status.FAILED, failures, unsettled[-1].detail)
     if retried := [run for run in passes.values() if run.outcome is Outcome.RETRIED]:
@@ -166,6 +156,31 @@ def judge_check(
     newest = max(stale, key=lambda run: run.finished, default=None)
     detail = _why_stale(requirement, newest, previous, now) if newest else ""
     return Finding(requirement.name, Status.MISSING, detail)
+
+
+def _settled_failures(
+    requirement: Requirement, runs: Iterable[Result], failures: Results, previous: str
+) -> set[str]:
+    """Return the digests of the failures that a retry among `runs` has passed.
+
+    An upgrade that failed from the destination's current release is settled only by a retry from
+    that same release.
+    """
+    failed_from_current = {
+        digest for digest, run in failures.items() if previous and run.previous == previous
+    }
+    passing_runs = (
+        run
+        for run in runs
+        if run.outcome in (Outcome.PASSED, Outcome.RETRIED)
+        and not _ran_other_check(requirement, run)
+    )
+    return {
+        digest
+        for run in passing_runs
+        for digest in run.retries
+        if digest not in failed_from_current or run.previous == previous
+    }
 
 
 def standing_failures(results: Results, previous: str = "") -> list[Finding]:

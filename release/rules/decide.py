@@ -102,9 +102,8 @@ def decide(
         case RecordDecisions():
             channels = list(draft.record_decisions(request))
         case PauseChannels():
-            channels = [
-                c.with_paused(c.versions) for c in map(draft.state.channel, request.channels)
-            ]
+            named = map(draft.state.channel, request.channels)
+            channels = [channel.with_paused(channel.versions) for channel in named]
         case RenewChannels():
             channels = [draft.state.channel(name) for name in request.channels]
     for channel in channels:
@@ -256,9 +255,8 @@ class _Draft:
         version = request.version
         withdrawal = Withdrawal(version, _reason(request.why, "a withdrawal"), self.now)
         changed = []
-        for channel in map(
-            self.state.channel, dict.fromkeys(request.channels or self.state.channels)
-        ):
+        unique_names = dict.fromkeys(request.channels or self.state.channels)
+        for channel in map(self.state.channel, unique_names):
             if channel.listing.offer(version) or request.is_lost:
                 offers = tuple(offer for offer in channel.offers if offer.version != version)
                 withdrawn = (*channel.listing.withdrawn, withdrawal)
@@ -286,7 +284,8 @@ class _Draft:
         """Yield each channel in which retention removes images, with those releases paused."""
         kept = kept_releases(self.state, self.proposal, request.keep, self.now.date())
         for channel in map(self.state.channel, request.channels):
-            if due := {offer.version for offer in channel.offers} - kept.keys() - channel.pruned:
+            offered = {offer.version for offer in channel.offers}
+            if due := offered - kept.keys() - channel.pruned:
                 yield replace(channel.with_paused(due), pruned=channel.pruned | due)
 
     def change_rules(self, name: str, request: ChangeRules) -> ChannelState:
@@ -296,8 +295,12 @@ class _Draft:
         """
         channel = self.state.channel(name)
         for version in request.remove_barriers:
-            holders = self.state.channels.values()
-            if not any(b.version == version for holder in holders for b in holder.barriers):
+            barrier_versions = (
+                barrier.version
+                for holder in self.state.channels.values()
+                for barrier in holder.barriers
+            )
+            if version not in barrier_versions:
                 message = f"{version} is not a barrier"
                 raise RepositoryError(message, "list the barriers", command="./strake rules")
             why = _reason(request.why, "removing a barrier")
@@ -320,9 +323,8 @@ class _Draft:
             )
         why = _reason(request.why, "loosening a rule")
         self.notes.append(f"{name} takes looser rules from this checkout: {weaker}")
-        return replace(channel, gate=self.proposal.gates[name]).with_exemption(
-            weaker, why, self.now
-        )
+        loosened = replace(channel, gate=self.proposal.gates[name])
+        return loosened.with_exemption(weaker, why, self.now)
 
     def record_decisions(self, request: RecordDecisions) -> Iterator[ChannelState]:
         """Publish which of the vendor's decisions about vulnerabilities are in force.
@@ -493,11 +495,12 @@ class _Draft:
 
 def tightened_gates(state: PublishedState, gates: Mapping[str, GateRules]) -> dict[str, GateRules]:
     """Return the combined rules of each channel for which `gates` ask more than is published."""
-    return {
-        name: gate
-        for name, channel in state.channels.items()
-        if (gate := stricter(channel.gate, gates.get(name))) != (channel.gate or GateRules())
-    }
+    tightened = {}
+    for name, channel in state.channels.items():
+        combined = stricter(channel.gate, gates.get(name))
+        if combined != (channel.gate or GateRules()):
+            tightened[name] = combined
+    return tightened
 
 
 def _require_rollouts_obeyed(old: ChannelState, new: ChannelState) -> None:

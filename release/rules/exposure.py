@@ -26,16 +26,18 @@ def live_offers(channel: ChannelState) -> Iterator[Offer]:
 def machine_shares(offers: Iterable[Offer]) -> dict[Version, Fraction]:
     """Return the percentage of machines that take each release as their newest, if any do.
 
-    `offers` are newest first. Each cohort draws its machines from those that are still left.
+    `offers` are newest first. Each cohort draws its machines from those that are still left, so
+    two releases at 10 % get 10 % and 9 %. Releases of one cohort select machines in the same
+    order, so the older one gets only the part of its percentage that exceeds the newer one's.
     """
     shares = {}
     remaining = Fraction(100)
-    drawn: dict[Version, int] = {}
+    percent_by_cohort: dict[Version, int] = {}
     for offer in offers:
         cohort = offer.cohort or offer.version
-        taken = drawn.get(cohort, 0)
+        taken = percent_by_cohort.get(cohort, 0)
         if remaining and offer.rollout > taken:
-            drawn[cohort] = offer.rollout
+            percent_by_cohort[cohort] = offer.rollout
             shares[offer.version] = remaining * (offer.rollout - taken) / (100 - taken)
             remaining -= shares[offer.version]
     return shares
@@ -66,6 +68,7 @@ def advanced(channel: ChannelState, now: datetime.datetime) -> ChannelState:
     """Start and end the periods of the releases, after a change at `now`."""
     moment = int(now.timestamp())
     live = {offer.version for offer in live_offers(channel)}
+    # Of a withdrawn release, only the last percentage is kept.
     history = {
         withdrawal.version: OfferHistory(channel.history_of(withdrawal.version).rollout)
         for withdrawal in channel.listing.withdrawn
@@ -89,8 +92,11 @@ def time_offered(
     seconds = 0
     for start, stop in closed(history, limit).spans:
         end = min(stop, limit)
-        lost = sum(max(0, min(end, last) - max(start, first)) for first, last in outages)
-        seconds += max(0, end - start - lost)
+        seconds_in_outages = sum(
+            max(0, min(end, outage_end) - max(start, outage_start))
+            for outage_start, outage_end in outages
+        )
+        seconds += max(0, end - start - seconds_in_outages)
     return datetime.timedelta(seconds=seconds)
 
 

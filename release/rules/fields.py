@@ -52,9 +52,10 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
     `listing` has the channel's releases, as machines read them.
     """
     # `HISTORY` may be in the archive role. If both roles have a field, the channel's role wins.
-    found: dict[str, Any] = {}
-    for part in filter(None, map(role, (archive_role(listing.name), listing.name))):
-        found |= part.unrecognized_fields
+    fields: dict[str, Any] = {}
+    for role_name in (archive_role(listing.name), listing.name):
+        if targets := role(role_name):
+            fields |= targets.unrecognized_fields
     # Each release has a role of its own. That role says whether retention has removed the release's
     # files, and has the *record* of the checks that the release passed to enter the channel.
     pruned = set()
@@ -67,9 +68,9 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
             records[offer.version] = record
     channel = ChannelState(listing, pruned=frozenset(pruned), records=records)
     try:
-        if RULES in found:
-            channel = with_fields(channel, found)
-        return upgrade(channel, found.get(HISTORY, {}).get("releases", {}))
+        if RULES in fields:
+            channel = with_fields(channel, fields)
+        return upgrade(channel, fields.get(HISTORY, {}).get("releases", {}))
     except (LookupError, TypeError, ValueError, AttributeError, VersionError) as error:
         message = f"the rules of {listing.name} cannot be read: {error!r}"
         raise MetadataError(message, "newer tools may have written them; pull") from error
@@ -92,17 +93,9 @@ def read_outages(
 
 def channel_fields(channel: ChannelState) -> dict[str, Any]:
     """Return the fields `RULES` and `HISTORY`."""
-    gate = channel.gate
     rules = {
         "format": _FORMAT,
-        "gate": gate
-        and {
-            "policy": gate.policy,
-            "checks": [_without_empty(asdict(check)) for check in gate.checks],
-            "days": gate.days,
-            "rebuilders": gate.rebuilders,
-            "support_end": gate.support_end and gate.support_end.isoformat(),
-        },
+        "gate": _gate_fields(channel.gate) if channel.gate else None,
         "barriers": [
             {"version": str(barrier.version), "needed_from": str(barrier.needed_from)}
             for barrier in channel.barriers
@@ -120,10 +113,10 @@ def channel_fields(channel: ChannelState) -> dict[str, Any]:
     return {RULES: rules, HISTORY: _without_empty(stored)}
 
 
-def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState:
+def with_fields(channel: ChannelState, fields: Mapping[str, Any]) -> ChannelState:
     """Return a channel with what `channel_fields` has encoded."""
-    rules = found[RULES]
-    stored = found.get(HISTORY, {})
+    rules = fields[RULES]
+    stored = fields.get(HISTORY, {})
     if rules["format"] != _FORMAT:
         raise ValueError(f"format {rules['format']}")
     history = {parse_version(v): _history(past) for v, past in stored.get("releases", {}).items()}
@@ -146,13 +139,23 @@ def with_fields(channel: ChannelState, found: Mapping[str, Any]) -> ChannelState
     )
 
 
-def _gate(found: Mapping[str, Any]) -> GateRules:
+def _gate_fields(gate: GateRules) -> dict[str, object]:
+    return {
+        "policy": gate.policy,
+        "checks": [_without_empty(asdict(check)) for check in gate.checks],
+        "days": gate.days,
+        "rebuilders": gate.rebuilders,
+        "support_end": gate.support_end.isoformat() if gate.support_end else None,
+    }
+
+
+def _gate(fields: Mapping[str, Any]) -> GateRules:
     return GateRules(
-        str(found["policy"]),
-        tuple(Requirement(**check) for check in found["checks"]),
-        int(found["days"]),
-        int(found["rebuilders"]),
-        datetime.date.fromisoformat(found["support_end"]) if found["support_end"] else None,
+        str(fields["policy"]),
+        tuple(Requirement(**check) for check in fields["checks"]),
+        int(fields["days"]),
+        int(fields["rebuilders"]),
+        datetime.date.fromisoformat(fields["support_end"]) if fields["support_end"] else None,
     )
 
 
@@ -165,14 +168,14 @@ def _history_fields(history: OfferHistory) -> dict[str, object]:
     return {"rollout": history.rollout, **_without_empty(optional)}
 
 
-def _history(found: Mapping[str, Any]) -> OfferHistory:
+def _history(fields: Mapping[str, Any]) -> OfferHistory:
     return OfferHistory(
-        int(found["rollout"]),
-        tuple((int(start), int(end)) for start, end in found.get("spans", ())),
-        int(found.get("offered_since", 0)),
-        tuple(found.get("waived", ())),
+        int(fields["rollout"]),
+        tuple((int(start), int(end)) for start, end in fields.get("spans", ())),
+        int(fields.get("offered_since", 0)),
+        tuple(fields.get("waived", ())),
     )
 
 
-def _without_empty(found: Mapping[str, object]) -> dict[str, object]:
-    return {name: value for name, value in found.items() if value}
+def _without_empty(fields: Mapping[str, object]) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value}

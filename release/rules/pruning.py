@@ -13,36 +13,44 @@ from services.lib.trust.layout import CHANNELS
 def kept_releases(
     state: PublishedState, proposal: Proposal, keep: int, today: datetime.date
 ) -> dict[Version, str]:
-    """Return the reason for each release that stays whole. It is empty for the newest `keep`."""
+    """Map each release that keeps its images to the reason why.
+
+    The newest `keep` releases of each channel are always kept, with the reason "".
+    """
     channels = state.channels.values()
     kept = {offer.version: "" for channel in channels for offer in channel.offers[:keep]}
     for channel in channels:
         for version, reason in _needed(state, channel):
             kept.setdefault(version, reason)
-        end = stricter(channel.gate, proposal.gates.get(channel.name)).support_end
-        if channel.name not in CHANNELS and not (channel.gate and end and end <= today):
+        support_end = stricter(channel.gate, proposal.gates.get(channel.name)).support_end
+        is_long_term = channel.name not in CHANNELS
+        has_support_ended = channel.gate and support_end and support_end <= today
+        if is_long_term and not has_support_ended:
             for offer in channel.offers:
                 kept.setdefault(offer.version, f"{channel.name} is still supported")
     return kept
 
 
 def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Version, str]]:
+    """Yield each release whose images a channel needs, however old it is, with the reason."""
     if not channel.offers:
         return
     for barrier in channel.barriers:
         yield barrier.version, f"an update barrier of {channel.name}"
     last = max(channel.offers, key=lambda offer: (offer.since, offer.version))
     yield last.version, f"the last to enter {channel.name}"
-    served: set[str] = set()
+    variants_served: set[str] = set()  # By a newer release that is at 100 %.
     for offer in channel.offers:
-        names = {files.variant.name for files in offer.all_files}
-        if not names <= served:
+        variants = {files.variant.name for files in offer.all_files}
+        if not variants <= variants_served:
             yield offer.version, f"no newer release goes to all machines of {channel.name}"
         if offer.rollout == 100:
-            served |= names
+            variants_served |= variants
     later = CHANNELS[CHANNELS.index(channel.name) + 1 :] if channel.name in CHANNELS else ()
     if any(state.channel(name).offers for name in later):
-        passed = max(offer.version for name in later for offer in state.channel(name).offers[:1])
+        newest_promoted = max(
+            offer.version for name in later for offer in state.channel(name).offers[:1]
+        )
         for offer in channel.offers:
-            if offer.version > passed:
+            if offer.version > newest_promoted:
                 yield offer.version, f"may still be promoted to {later[0]}"

@@ -81,34 +81,36 @@ class Record:
     @property
     def blocking(self) -> tuple[Finding, ...]:
         """The findings that keep the release out of the channel."""
-        return tuple(each for each in self.findings if each.blocks)
+        return tuple(finding for finding in self.findings if finding.blocks)
 
     def summary(self) -> str:
         """Return one line that groups the findings. Only a long list of passes is abridged."""
         return "; ".join(self._groups())
 
     def _groups(self) -> Iterator[str]:
+        unwaived = [finding for finding in self.findings if not finding.waiver]
         for status in Status:
-            names = [e.name for e in self.findings if e.status is status and not e.waiver]
+            names = [finding.name for finding in unwaived if finding.status is status]
             if status is Status.PASSED and len(names) > _MAX_NAMES:
                 yield f"passed: {len(names)} checks"
             elif names:
                 yield f"{status.words}: {', '.join(names)}"
-        for reason in dict.fromkeys(each.waiver for each in self.findings if each.waiver):
-            names = [each.name for each in self.findings if each.waiver == reason]
+        reasons = dict.fromkeys(finding.waiver for finding in self.findings if finding.waiver)
+        for reason in reasons:
+            names = [finding.name for finding in self.findings if finding.waiver == reason]
             yield f"WAIVED: {', '.join(names)} ({reason})"
 
     def as_json(self) -> dict[str, Json]:
         """Return the record as it is published and as `--json` prints it."""
         checks: list[Json] = [
             {
-                "name": each.name,
-                "status": each.status.value,
-                "detail": each.detail,
-                "results": list(each.results),
-                "waiver": each.waiver or None,
+                "name": finding.name,
+                "status": finding.status.value,
+                "detail": finding.detail,
+                "results": list(finding.results),
+                "waiver": finding.waiver or None,
             }
-            for each in self.findings
+            for finding in self.findings
         ]
         return {"policy": self.policy or None, "checks": checks}
 
@@ -125,13 +127,13 @@ def recorded(role: Targets | None) -> Record | None:
     try:
         findings = tuple(
             Finding(
-                str(each["name"]),
-                Status(each["status"]),
-                str(each["detail"]),
-                tuple(map(str, each["results"])),
-                str(each["waiver"] or ""),
+                str(entry["name"]),
+                Status(entry["status"]),
+                str(entry["detail"]),
+                tuple(map(str, entry["results"])),
+                str(entry["waiver"] or ""),
             )
-            for each in fields["checks"]
+            for entry in fields["checks"]
         )
         return Record(findings, str(fields["policy"] or ""))
     except (KeyError, TypeError, ValueError) as error:

@@ -89,10 +89,14 @@ def update_routes(channel: ChannelState, before: ChannelState | None = None) -> 
     before = before or channel
     main, *others = current_variants(channel)
     routes = list(_variant_routes(channel, before, main))
-    usual = {(start, route.steps, route.percent) for route in routes for start in route.starts}
+    main_routes = {
+        (start, route.steps, route.percent) for route in routes for start in route.starts
+    }
     for variant in others:
         for route in _variant_routes(channel, before, variant):
-            if any((start, route.steps, route.percent) not in usual for start in route.starts):
+            if any(
+                (start, route.steps, route.percent) not in main_routes for start in route.starts
+            ):
                 routes.append(replace(route, variant=variant.name))
     return routes
 
@@ -113,6 +117,11 @@ class _TakenOver(NamedTuple):
 def _variant_routes(
     channel: ChannelState, before: ChannelState, variant: Variant
 ) -> Iterator[UpdateRoute]:
+    """Yield the routes of one variant's machines.
+
+    Machines on a release that a hotfix has taken over are first in line for that hotfix, so their
+    routes are computed from rescaled percentages.
+    """
     offers = [offer for offer in channel.offers if offer.of_variant(variant)]
     starts = running_versions(channel, variant)
     taken_over: dict[Version, _TakenOver] = {}
@@ -127,7 +136,7 @@ def _variant_routes(
         else:  # It was paused in `before` too.
             of_unknown_reach.add(start)
 
-    for rollout, neighbours in groupby(starts, taken_over.get):
+    for rollout, neighbours in groupby(starts, key=taken_over.get):
         their_offers = [rollout.rescaled(offer) for offer in offers] if rollout else offers
         for route in _routes_from(channel, variant, list(neighbours), their_offers):
             first_in_line = tuple(start for start in route.starts if start in of_unknown_reach)
@@ -153,6 +162,7 @@ def _routes_from(
     channel: ChannelState, variant: Variant, starts: Sequence[Version], offers: Sequence[Offer]
 ) -> Iterator[UpdateRoute]:
     """Yield a route to each release on offer, and then routes for the machines that get none."""
+    # For each start, the share of its machines that no newer release has selected so far.
     percent_left = dict.fromkeys(starts, 100.0)
     unselected = Fraction(100)
     for goal, exact_percent in machine_shares(offers).items():
@@ -162,10 +172,10 @@ def _routes_from(
             continue
         paths = paths_to(channel, channel.require(goal), variant)
         older_starts = [start for start in paths if start in percent_left]
-        for steps, neighbours in groupby(older_starts, paths.__getitem__):
+        for steps, neighbours in groupby(older_starts, key=paths.__getitem__):
             yield UpdateRoute(tuple(neighbours), steps, percent, is_stranded=goal not in steps)
         for start in older_starts:
             percent_left[start] = round(float(unselected), 1)
-    for percent, neighbours in groupby(starts, percent_left.__getitem__):
+    for percent, neighbours in groupby(starts, key=percent_left.__getitem__):
         if percent:
             yield UpdateRoute(tuple(neighbours), (), percent)

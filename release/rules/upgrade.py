@@ -18,7 +18,10 @@ def upgrade(channel: ChannelState, stored_releases: Mapping[str, Any]) -> Channe
 
 
 def _with_barriers(channel: ChannelState) -> ChannelState:
-    """Up to base 2027-01-02, a barrier was only written into the offers."""
+    """Add each offer's barrier to the channel's rules.
+
+    Up to base 2027-01-02, a barrier was only written into the offers.
+    """
     for offer in reversed(channel.offers):
         if offer.barrier:
             channel = with_recorded(channel, Barrier(offer.barrier, offer.version))
@@ -26,25 +29,28 @@ def _with_barriers(channel: ChannelState) -> ChannelState:
 
 
 def _with_history(channel: ChannelState) -> ChannelState:
-    """Up to base 2027-01-02, nothing recorded for how long a release was offered.
+    """Estimate for how long each release was offered. Up to base 2027-01-02, nothing recorded it.
 
     A release counts as offered from its entry until a newer one went to all machines.
     """
     history = dict(channel.history)
-    replaced_at = 0
-    for offer in channel.offers:
+    replaced_at = 0  # When the first of the newer releases at 100 % entered, or 0 if there is none.
+    for offer in channel.offers:  # Newest first.
         entered = int(offer.since.timestamp())
         past = history.get(offer.version) or OfferHistory(offer.rollout, offered_since=entered)
         if not offer.rollout:  # Nobody knows when it was paused.
             past = replace(past, offered_since=0)
         history[offer.version] = closed(past, replaced_at) if replaced_at else past
         if offer.rollout == 100:
-            replaced_at = min(replaced_at or entered, entered)
+            replaced_at = min(replaced_at, entered) if replaced_at else entered
     return replace(channel, history=history)
 
 
 def _with_breaches(channel: ChannelState, stored_releases: Mapping[str, Any]) -> ChannelState:
-    """Up to base 2027-01-04, `bypassed` listed the rules that a release's publication broke."""
+    """Turn each release's `bypassed` into an exemption.
+
+    Up to base 2027-01-04, that field listed the rules that the release's publication broke.
+    """
     for offer in channel.offers:
         if bypassed := stored_releases.get(str(offer.version), {}).get("bypassed"):
             what = f"published {offer.version} despite {', '.join(bypassed)}"

@@ -1,7 +1,7 @@
 """The SBOM of a container image that a release carries, from the image's package database.
 
-It reads those of dpkg, including the directory that distroless images have, and of apk. Each image
-has an SBOM of its own, because scanners expect one distribution in a document.
+The databases of dpkg and apk are read. A distroless image has a directory in place of dpkg's file.
+Each image has an SBOM of its own, because scanners expect one distribution in a document.
 """
 
 from __future__ import annotations
@@ -37,18 +37,20 @@ def bom(whole: Bom, name: str, archive: Path) -> Bom:
         assert stream is not None
         facts = json.load(stream)
         tree = _unpacked(tar, f"{IMAGES}/{name}", archive)
-    fields = dict(_OS_RELEASE.findall(_text(tree, "etc/os-release", "usr/lib/os-release")))
+    os_release = dict(_OS_RELEASE.findall(_text(tree, "etc/os-release", "usr/lib/os-release")))
     system = None
-    if "ID" in fields:
-        version = fields.get("VERSION_ID", "unknown")
-        system = Component(fields["ID"], version, Role.DISTRIBUTION, supplier=fields["ID"].title())
+    if "ID" in os_release:
+        distro = os_release["ID"]
+        version = os_release.get("VERSION_ID", "unknown")
+        system = Component(distro, version, Role.DISTRIBUTION, supplier=distro.title())
     package_info, entries, unreadable = _dpkg_database(tree)
     listed = [*collect.packages(package_info, entries, {}, system), *_apk_packages(tree, system)]
     summary = "It has no package database of dpkg or apk" if not listed else ""
     if unreadable:
         summary = f"Its dpkg database has {unreadable} unreadable entries, which are left out"
+    static_code, _ = collect.static_code(listed, system)
     components = (
-        *collect.static_code(listed, system)[0],
+        *static_code,
         replace(images.carried_image(facts, whole.vendor), summary=summary),
         *([system] if system else []),
         *listed,
@@ -58,6 +60,7 @@ def bom(whole: Bom, name: str, archive: Path) -> Bom:
 
 
 def _unpacked(tar: tarfile.TarFile, folder: str, archive: Path) -> layers.Tree:
+    """Apply the image's layers in order: layer-1.tar, layer-2.tar and so on, in `folder`."""
     tree = layers.empty()
     members = {member.name: member for member in tar}
     for number in itertools.count(1):
@@ -83,28 +86,35 @@ def _dpkg_database(
 ) -> tuple[dict[str, debs.PackageInfo], list[dict[str, str]], int]:
     """Return the installed packages, their names with architectures, and the count of bad ones."""
     parts = (path for path in tree if path.startswith(_DISTROLESS) and ".md5sums" not in path)
-    found = {}
+    database = "\n\n".join(_text(tree, path) for path in (_DPKG, *sorted(parts)))
+    package_info = {}
     entries = {}
     unreadable = 0
-    for block in deb822.blocks("\n\n".join(_text(tree, path) for path in (_DPKG, *sorted(parts)))):
+    for block in deb822.blocks(database):
         try:
             control = deb822.parse(block)
             if control.get("status", "").endswith(_ABSENT):
                 continue
             name = control["package"]
             text = _text(tree, f"usr/share/doc/{name}/copyright")
-            metadata = debs.metadata_of(control, text, "")
+            metadata = debs.metadata_of(control, text, changelog="")
         except (deb822.Deb822Error, KeyError):
             unreadable += 1
             continue
         licences = read(metadata.source, text) if text.strip() else Licences("", {})
-        found[name] = debs.PackageInfo(metadata, licences, (), statements(text))
+        package_info[name] = debs.PackageInfo(metadata, licences, (), statements(text))
         entries[name] = {"name": name, "arch": control.get("architecture", "all")}
-    return found, [entries[name] for name in sorted(entries)], unreadable
+    return package_info, [entries[name] for name in sorted(entries)], unreadable
 
 
 def _apk_packages(tree: layers.Tree, system: Component | None) -> Iterator[Component]:
-    vendor, distro = (system.name, f"&distro={system.version}") if system else ("alpine", "")
+    """Yield the packages in apk's database. Each is a block of lines such as `P:musl`.
+
+    The keys are P for the name, V version, A architecture, L licence, m maintainer, T summary, and
+    o for the source package.
+    """
+    vendor = system.name if system else "alpine"
+    distro = f"&distro={system.version}" if system else ""
     for block in _text(tree, _APK, f"usr/{_APK}").split("\n\n"):
         row = {line[0]: line[2:] for line in block.splitlines() if line[1:2] == ":"}
         if "P" in row and "V" in row:

@@ -55,13 +55,12 @@ def packages(
         # A brand's own .deb files, and packages from its own archives, are not Debian's.
         is_own = str(entry.get("pool", "")).partition("/")[0] in (LOCAL, VENDOR)
         architecture = str(entry["arch"])
+        url = own_purl(metadata, architecture) if is_own else purl(metadata, architecture, system)
         yield Component(
             name=name,
             version=metadata.version,
             role=Role.PACKAGE,
-            purl=own_purl(metadata, architecture)
-            if is_own
-            else purl(metadata, architecture, system),
+            purl=url,
             licence=package_info[name].licences.expression,
             supplier=metadata.maintainer,
             homepage=metadata.homepage,
@@ -96,13 +95,13 @@ def static_code(
     Returns:
         the components, and the text of each LicenseRef that they use.
     """
-    found = []
+    components = []
     texts: dict[str, str] = {}
     for name, version in sorted({source for component in linking for source in component.links}):
         notice = notices.get(f"{name} {version}", "")
         licences = read(name, notice) if notice else Licences("", {})
         texts.update(licences.texts)
-        found.append(
+        components.append(
             Component(
                 name=name,
                 version=version,
@@ -115,7 +114,7 @@ def static_code(
                 copyright=statements(notice),
             )
         )
-    return found, texts
+    return components, texts
 
 
 def locked_notices(inputs: Mapping[str, Path]) -> dict[str, str]:
@@ -130,7 +129,9 @@ def locked_notices(inputs: Mapping[str, Path]) -> dict[str, str]:
 
 def licence_texts(package_info: Mapping[str, PackageInfo]) -> dict[str, str]:
     """Return the text of each LicenseRef that the packages use."""
-    return {k: v for info in package_info.values() for k, v in info.licences.texts.items()}
+    return {
+        ref: text for info in package_info.values() for ref, text in info.licences.texts.items()
+    }
 
 
 def purl(metadata: DebMetadata, arch: str, system: Component | None) -> str:
@@ -178,7 +179,7 @@ def files_of(
     """
     known = {*names, BRAND}
     origin = {str(node["path"]): str(node["origin"]) for node in tree if node["kind"] == "file"}
-    found: defaultdict[str, list[File]] = defaultdict(list)
+    by_owner: defaultdict[str, list[File]] = defaultdict(list)
     with tarfile.open(archive, "r|") as tar:
         for member in tar:
             path = member.name.removeprefix("./")
@@ -189,5 +190,5 @@ def files_of(
             sha1 = hashlib.sha1(data, usedforsecurity=False).hexdigest()
             file = File(path, hashlib.sha256(data).hexdigest(), sha1)
             owner = origin[path]
-            found[owner if owner in known else OWN].append(file)
-    return {name: tuple(sorted(files)) for name, files in found.items()}
+            by_owner[owner if owner in known else OWN].append(file)
+    return {name: tuple(sorted(files)) for name, files in by_owner.items()}

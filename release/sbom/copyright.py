@@ -19,9 +19,12 @@ from debian.deb822 import Deb822
 
 _FORMAT = re.compile(r"\s*Format(-Specification)?:", re.IGNORECASE)
 _VERSIONED = re.compile(r"(A|L)?GPL-v?(\d)(\.\d)?(\.0)?(\+|-or-later|-only)?", re.IGNORECASE)
+"""Matches names such as GPL-2+ and LGPL-2.1-only."""
 _FREE_DOCUMENTATION = re.compile(r"GFDL-NIV-1\.(\d)(\+)?|GFDL-1\.(\d)(\+)?-no-invariants?")
+"""Matches two spellings of the same licence: GFDL-NIV-1.3+ and GFDL-1.3+-no-invariant."""
 _STATEMENT = re.compile(r"(?:copyright\b|©|\(c\)).*(?:\b(?:19|20)\d\d\b|©|\(c\) \w)", re.IGNORECASE)
 _YEAR = re.compile(r"\s+(?:\(c\)|©)?\s*(?:19|20)\d\d\b.*[a-z]{3}", re.IGNORECASE)
+"""Matches an indented line with a year and a name, such as `  2004-2010 Jane Doe`."""
 _SLUG = re.compile(r"[^A-Za-z0-9.-]+")
 
 _SPDX_IDS = (
@@ -73,17 +76,18 @@ def read(package: str, text: str) -> Licences:
     if not _FORMAT.match(text):
         reference = _reference(package, text)
         return Licences(reference, {reference: text.strip()})
-    bodies: dict[str, str] = {}
-    used: dict[str, str] = {}
+    bodies: dict[str, str] = {}  # The text of each licence, by its short name.
+    used: dict[str, None] = {}  # The names that apply to some files, as an ordered set.
     # `debian.copyright` would refuse the files that name an older draft of the format.
     for paragraph in Deb822.iter_paragraphs(text.splitlines()):
         name, body = _licence_field(paragraph)
         if body.strip():
             bodies.setdefault(name, body)
         if name and "Files" in paragraph:
-            used.setdefault(name, "")
+            used[name] = None
     refs: dict[str, str] = {}
-    terms = {_expression(name, bodies, refs) for name in (used or bodies)}
+    names = list(used) or list(bodies)
+    terms = {_expression(name, bodies, refs) for name in names}
     if not terms:
         reference = _reference(package, text)
         return Licences(reference, {reference: text.strip()})
@@ -115,17 +119,22 @@ def spdx_id(name: str) -> str:
     if known:
         return known
     if match := _VERSIONED.fullmatch(name):
-        family = f"{(match[1] or '').upper()}GPL-{match[2]}{match[3] or '.0'}"
-        later = (match[5] or "").lower() in ("+", "-or-later")
-        return f"{family}-{'or-later' if later else 'only'}"
+        prefix, major, minor, _, ending = match.groups("")
+        suffix = "or-later" if ending.lower() in ("+", "-or-later") else "only"
+        return f"{prefix.upper()}GPL-{major}{minor or '.0'}-{suffix}"
     if match := _FREE_DOCUMENTATION.fullmatch(name):
-        suffix = "or-later" if match[2] or match[4] else "only"
-        return f"GFDL-1.{match[1] or match[3]}-no-invariants-{suffix}"
+        minor = match[1] or match[3]
+        has_plus = match[2] or match[4]
+        return f"GFDL-1.{minor}-no-invariants-{'or-later' if has_plus else 'only'}"
     return ""
 
 
 def _expression(name: str, bodies: Mapping[str, str], refs: dict[str, str]) -> str:
-    """Convert a License field. An operator that follows a comma has the lowest precedence."""
+    """Convert a License field, such as `GPL-2+ or Artistic, and BSD-3-clause`.
+
+    An operator that follows a comma has the lowest precedence. The text of each LicenseRef in the
+    result is added to `refs`.
+    """
     for operator in ("or", "and"):
         parts = re.split(rf",\s*{operator}\s+", name)
         if len(parts) > 1:
@@ -145,15 +154,16 @@ def _operation(
 
 
 def _single(name: str, bodies: Mapping[str, str], refs: dict[str, str]) -> str:
-    base, with_, exception = name.partition(" with ")
-    found = spdx_id(base)
-    if found and not with_:
-        return found
-    if found:
+    """Convert the name of one licence, such as `Expat` or `GPL-3+ with Bison exception`."""
+    base, has_exception, exception = name.partition(" with ")
+    licence_id = spdx_id(base)
+    if licence_id and not has_exception:
+        return licence_id
+    if licence_id:
+        family = re.sub("-(only|or-later)$", "", licence_id)
         word = exception.lower().removesuffix(" exception").removesuffix("-data").strip()
-        known = _EXCEPTIONS.get((re.sub("-(only|or-later)$", "", found), word))
-        if known:
-            return f"{found} WITH {known}"
+        if exception_id := _EXCEPTIONS.get((family, word)):
+            return f"{licence_id} WITH {exception_id}"
     text = bodies.get(name, "") or f"{name}: the package's copyright file has no text for it."
     reference = _reference(name, text)
     refs[reference] = text
@@ -177,5 +187,6 @@ def _joined(terms: set[str], operator: str) -> str:
 def _licence_field(paragraph: Deb822) -> tuple[str, str]:
     """Return the short names and the text in a paragraph's License field. Both may be empty."""
     name, *lines = paragraph.get("License", "").split("\n")
+    # Each line of the text is indented by one character, and a dot stands for an empty line.
     body = "\n".join("" if line.strip() == "." else line[1:] for line in lines)
     return " ".join(name.split()), body.strip("\n")

@@ -76,15 +76,15 @@ def render(bom: Bom) -> str:
 
 def drivers(component: Any) -> dict[str, list[str]]:
     """Return the brand's drivers in a rendered component, with the digests of their modules."""
-    found: dict[str, list[str]] = {}
+    digests: dict[str, list[str]] = {}
     for file in component.get("components", ()):
         if match := _DRIVER_FILE.fullmatch(file["name"]):
-            found.setdefault(match[1], []).append(file["hashes"][0]["content"])
-    return found
+            digests.setdefault(match[1], []).append(file["hashes"][0]["content"])
+    return digests
 
 
 def _component(component: Component, ref: str) -> dict[str, object]:
-    found: dict[str, object] = {
+    fields: dict[str, object] = {
         "type": _TYPES[component.role],
         "bom-ref": ref,
         "name": component.name,
@@ -92,23 +92,23 @@ def _component(component: Component, ref: str) -> dict[str, object]:
         "scope": "excluded" if component.role is Role.TOOL else "required",
     }
     if component.summary:
-        found["description"] = component.summary
+        fields["description"] = component.summary
     if component.supplier:
-        found["supplier"] = {"name": component.supplier}
+        fields["supplier"] = {"name": component.supplier}
     if component.licence:
-        found["licenses"] = [{"expression": component.licence}]
+        fields["licenses"] = [{"expression": component.licence}]
     if component.copyright:
-        found["copyright"] = component.copyright
+        fields["copyright"] = component.copyright
     if component.purl:
-        found["purl"] = component.purl
+        fields["purl"] = component.purl
     if component.hashes and not component.is_python:
-        found["hashes"] = [{"alg": "SHA-256", "content": value} for value in component.hashes]
+        fields["hashes"] = [{"alg": "SHA-256", "content": value} for value in component.hashes]
     if properties := list(_properties(component)):
-        found["properties"] = [{"name": name, "value": value} for name, value in properties]
+        fields["properties"] = [{"name": name, "value": value} for name, value in properties]
     if component.homepage:
-        found["externalReferences"] = [{"type": "website", "url": component.homepage}]
+        fields["externalReferences"] = [{"type": "website", "url": component.homepage}]
     if component.files:
-        found["components"] = [
+        fields["components"] = [
             {
                 "type": "file",
                 "bom-ref": f"file/{file.path}",
@@ -117,7 +117,7 @@ def _component(component: Component, ref: str) -> dict[str, object]:
             }
             for file in component.files
         ]
-    return found
+    return fields
 
 
 def _properties(component: Component) -> Iterator[tuple[str, str]]:

@@ -60,15 +60,15 @@ def describe(debs: Mapping[str, Path], jobs: int) -> dict[str, PackageInfo]:
     """
     with ThreadPoolExecutor(max(1, jobs)) as pool:
         raw = dict(zip(debs, pool.map(_read, debs.values()), strict=True))
-    found = {}
+    package_info = {}
     for name, (metadata, doc_package) in raw.items():
-        host = raw.get(doc_package, (metadata, ""))[0]
-        text = metadata.copyright or host.copyright
-        changes = metadata.changelog or host.changelog
-        found[name] = PackageInfo(
+        doc_owner, _ = raw.get(doc_package, (metadata, ""))
+        text = metadata.copyright or doc_owner.copyright
+        changes = metadata.changelog or doc_owner.changelog
+        package_info[name] = PackageInfo(
             metadata, read(metadata.source, text), parse(changes), statements(text)
         )
-    return found
+    return package_info
 
 
 def metadata_of(control: Mapping[str, str], copyright_file: str, changelog: str) -> DebMetadata:
@@ -78,7 +78,7 @@ def metadata_of(control: Mapping[str, str], copyright_file: str, changelog: str)
         Deb822Error: a field that names source packages is malformed.
     """
     source = origins.source(control)
-    embedded = (each for each in origins.embedded(control) if each != source)
+    embedded = (origin for origin in origins.embedded(control) if origin != source)
     return DebMetadata(
         name=control["package"],
         version=control["version"],
@@ -90,11 +90,12 @@ def metadata_of(control: Mapping[str, str], copyright_file: str, changelog: str)
         depends=_depends(control),
         copyright=copyright_file,
         changelog=changelog,
-        built_using=tuple((each.name, each.version) for each in embedded),
+        built_using=tuple((origin.name, origin.version) for origin in embedded),
     )
 
 
 def _read(path: Path) -> tuple[DebMetadata, str]:
+    """Return a package's metadata, and the package into which its documentation links, if any."""
     deb = Deb(path)
     control = deb.control()
     name = control["package"]
@@ -110,12 +111,14 @@ def _read(path: Path) -> tuple[DebMetadata, str]:
                 doc_package = doc_package or _link_target_package(member.linkname, name)
             if not member.isreg() or len(parts) != 2:
                 continue
-            kind = parts[1].partition(".")[0]
+            _, file_name = parts
+            kind = file_name.partition(".")[0]
             content = tar.extractfile(member)
             if kind in texts and content is not None:
                 data = content.read()
-                plain = gzip.decompress(data) if parts[1].endswith(".gz") else data
-                if kind == "changelog" and "Debian" not in parts[1] and texts[kind]:
+                plain = gzip.decompress(data) if file_name.endswith(".gz") else data
+                # changelog.Debian.gz takes precedence over changelog.gz.
+                if kind == "changelog" and "Debian" not in file_name and texts[kind]:
                     continue
                 texts[kind] = plain.decode("utf-8", "replace")
     return metadata_of(control, texts["copyright"], texts["changelog"]), doc_package
@@ -131,8 +134,10 @@ def _link_target_package(link: str, name: str) -> str:
 
 def _depends(control: Mapping[str, str]) -> tuple[tuple[str, ...], ...]:
     relations = ",".join(control.get(field, "") for field in ("pre-depends", "depends"))
-    return tuple(
-        tuple(m[0] for option in relation.split("|") if (m := _RELATION.match(option.strip())))
-        for relation in relations.split(",")
-        if relation.strip()
-    )
+    return tuple(_alternatives(relation) for relation in relations.split(",") if relation.strip())
+
+
+def _alternatives(relation: str) -> tuple[str, ...]:
+    """Return the package names in a relation such as `mawk | gawk (>= 5)`."""
+    matches = (_RELATION.match(option.strip()) for option in relation.split("|"))
+    return tuple(match[0] for match in matches if match)

@@ -44,10 +44,10 @@ def describe(
 ) -> Described:
     """Describe the drivers in an extension, or else in the image. `version` is the release's.
 
-    `owners` has origins by path. A driver's file that has another one there was replaced, for
-    example by an overlay, and is left out.
+    `owners` maps each path to the origin of the file that ended up there. If that is not the
+    driver, the driver's file was replaced, for example by an overlay, and is left out.
     """
-    drivers = [each for each in brand.kernel_modules if each.extension == extension]
+    drivers = [driver for driver in brand.kernel_modules if driver.extension == extension]
     if module_bundle.INPUT not in step.inputs or not drivers:
         return Described((), {}, frozenset(), ())
     built = module_bundle.load(step.inputs[module_bundle.INPUT])
@@ -58,7 +58,7 @@ def describe(
     origins = set()
     for driver in drivers:
         facts = built.facts["drivers"][driver.name]
-        own = Component(
+        component = Component(
             name=f"{brand.id}-kernel-module-{driver.name}",
             version=facts["version"] or version,
             role=Role.OWN,
@@ -67,17 +67,19 @@ def describe(
         if name := facts["package"]:
             path = step.build / f"{driver.name}.deb"
             path.write_bytes(content(built.files(module_bundle.PACKAGES), path.name))
-            packages[name] = debs.describe({name: path}, 1)[name]
-            own = _of_package(path, packages[name], system)
-            # A purl would make scanners take a vendor's package for one of Debian's.
-            own = replace(own, role=Role.OWN, purl="", source=None) if driver.path else own
+            packages[name] = debs.describe({name: path}, jobs=1)[name]
+            component = _of_package(path, packages[name], system)
+            if driver.path:
+                # A purl would make scanners take a vendor's package for one of Debian's.
+                component = replace(component, role=Role.OWN, purl="", source=None)
         origins.add(facts["origin"])
+        driver_nodes = (node for node in nodes if node.origin == facts["origin"])
         components.append(
             replace(
-                own,
-                licence=driver.licence or own.licence,
-                summary=own.summary or f"Kernel modules for Linux {built.facts['kernel']}",
-                files=tuple(sorted(_files(n for n in nodes if n.origin == facts["origin"]))),
+                component,
+                licence=driver.licence or component.licence,
+                summary=component.summary or f"Kernel modules for Linux {built.facts['kernel']}",
+                files=tuple(sorted(_files(driver_nodes))),
             )
         )
     others = _files(node for node in nodes if node.origin not in origins)

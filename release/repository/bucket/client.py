@@ -93,6 +93,8 @@ class Stored:
 
 @dataclass(slots=True)
 class _Index:
+    """What `Bucket.indexed` has listed and downloaded. Each of the `folders` ends with "/"."""
+
     folders: tuple[str, ...] = ()
     objects: dict[str, Info] = field(default_factory=dict)
     contents: dict[str, bytes] = field(default_factory=dict)
@@ -140,9 +142,9 @@ class Bucket:
     def has(self, key: str, sha256: str, size: int | None = None) -> bool:
         """Return whether we wrote an object with this digest, without downloading it."""
         with suppress(FileNotFoundError), self._request("read", key) as store:
-            found = store.get(key, options={"head": True})
-            marks = {name.lower(): value for name, value in found.attributes.items()}
-            return marks.get(_DIGEST) == sha256 and size in (None, found.meta["size"])
+            reply = store.get(key, options={"head": True})
+            attributes = {name.lower(): value for name, value in reply.attributes.items()}
+            return attributes.get(_DIGEST) == sha256 and size in (None, reply.meta["size"])
         return False
 
     def get(self, key: str) -> Stored | None:
@@ -167,7 +169,8 @@ class Bucket:
         if (start, length) == (0, None) and meta["size"] <= PART_SIZE:
             with self._request("read", key) as store:
                 whole = bytes(store.get(key).bytes())  # A small object may have changed since.
-            yield from filter(None, [whole])
+            if whole:
+                yield whole
             return
         end = meta["size"] if length is None else min(meta["size"], start + length)
         for offset in range(start, end, PART_SIZE):
@@ -181,7 +184,7 @@ class Bucket:
             objects = self._index.objects.items()
             return {key: info for key, info in objects if key.startswith(f"{folder}/")}
         with self._request("list", folder) as store:
-            return {each["path"]: _info(each) for each in store.list(folder or None).collect()}
+            return {meta["path"]: _info(meta) for meta in store.list(folder or None).collect()}
 
     def is_folder(self, folder: str) -> bool:
         """Return whether there is any object below a folder."""
@@ -196,10 +199,10 @@ class Bucket:
             keys = list(self.below(folder))
         else:
             with self._request("list", folder) as store:
-                found = store.list_with_delimiter(folder or None)
-            keys = [*found["common_prefixes"], *(each["path"] for each in found["objects"])]
+                listing = store.list_with_delimiter(folder or None)
+            keys = [*listing["common_prefixes"], *(meta["path"] for meta in listing["objects"])]
         relative = (key.removeprefix(folder).lstrip("/") for key in keys)
-        return sorted({each.partition("/")[0] for each in relative} - {""})
+        return sorted({path.partition("/")[0] for path in relative} - {""})
 
     def put(self, key: str, data: bytes) -> None:
         """Write a small object, whatever was there."""
@@ -274,24 +277,25 @@ class Bucket:
             except _ConditionError, FileNotFoundError:
                 pass
             try:
-                found = self.get(key)
+                stored = self.get(key)
             except NoReplyError as error:
                 failure = error
                 continue
-            if found and found.data == data:
+            if stored and stored.data == data:
                 return True
-            if (found.revision if found else None) != expected:
+            current_revision = stored.revision if stored else None
+            if current_revision != expected:
                 return False
         raise failure
 
     def update(self, key: str, change: Callable[[bytes | None], bytes]) -> None:
         """Replace a small object with `change` of its content. `change` may run several times."""
         for _ in range(_UPDATE_ATTEMPTS):
-            found = self.get(key)
-            data = change(found.data if found else None)
-            if found and found.data == data:
+            stored = self.get(key)
+            data = change(stored.data if stored else None)
+            if stored and stored.data == data:
                 return
-            if self.swap(key, data, found.revision if found else None):
+            if self.swap(key, data, stored.revision if stored else None):
                 return
         raise BucketError(f"{self.url}/{key} keeps changing", "run the command again")
 
@@ -319,11 +323,11 @@ class Bucket:
         The objects whose keys are `wanted` are downloaded in advance, in parallel.
         """
         before = self._index
-        listed = {key: info for each in folders for key, info in self.below(each).items()}
+        listed = {key: info for folder in folders for key, info in self.below(folder).items()}
         keys = [key for key, info in listed.items() if wanted(key) and info.size <= PART_SIZE]
         loaded = zip(keys, in_parallel(self.get, keys), strict=True)
-        contents = {key: found.data for key, found in loaded if found}
-        self._local.index = _Index(tuple(f"{each}/" for each in folders), listed, contents)
+        contents = {key: stored.data for key, stored in loaded if stored}
+        self._local.index = _Index(tuple(f"{folder}/" for folder in folders), listed, contents)
         try:
             yield
         finally:
@@ -334,10 +338,11 @@ class Bucket:
         return getattr(self._local, "index", None) or _Index()
 
     def _try_conditions(self, key: str) -> str:
-        first = self.get(key) if self.swap(key, b"1", None) else None
+        """Make four conditional writes. Return what the server does wrong, or "" if nothing."""
+        first = self.get(key) if self.swap(key, b"1", expected=None) else None
         if first is None:
             return "does not return what was just written"
-        if self.swap(key, b"2", None):
+        if self.swap(key, b"2", expected=None):
             return "overwrites an object that must not exist yet (If-None-Match)"
         if not self._swap_with_either_etag(key, b"3", first.revision):
             return "refuses to replace an unchanged object (If-Match)"
@@ -354,7 +359,7 @@ class Bucket:
         return False
 
     def _put(self, key: str, data: bytes, mode: PutMode) -> None:
-        """Checksums are sent only once the server has asked, since some servers refuse them."""
+        """Write an object. Send checksums only once the server has asked: some refuse them."""
         try:
             self._put_once(key, data, mode)
         except ChecksumRequiredError:
@@ -368,12 +373,13 @@ class Bucket:
             try:
                 store.put(key, data, attributes=attributes, mode=mode, use_multipart=False)
             except FileNotFoundError as error:
-                if isinstance(mode, dict):
+                if isinstance(mode, dict):  # The object to be replaced is missing.
                     raise
                 raise BucketError(f"the bucket {self.url} does not exist", "create it") from error
 
     @contextmanager
     def _request(self, verb: str, key: str) -> Iterator[ObjectStore]:
+        """Yield obstore's client, connecting at the first use, and translate its exceptions."""
         with self._mutex:
             if self._opened is None:
                 self._opened = self._connect()

@@ -23,6 +23,7 @@ from tools.workspace import cache_dir
 _CHUNK = 1 << 20
 _downloading = threading.Lock()
 _uploaded: dict[str, Path] = {}
+"""The local files that were uploaded, by SHA-256. `local_file` need not download these."""
 
 Progress = Callable[[int], None]
 """Receives the number of additional bytes read."""
@@ -89,7 +90,8 @@ def transfer(
 def download(source: Path, target: Path, sha256: str | None) -> None:
     """Copy a file atomically. Raises DigestError if it does not have the digest that is given."""
     with files.atomic_writer(target) as file:
-        for chunk in _verified(source, sha256, lambda _: None) if sha256 else chunks(source):
+        content = _verified(source, sha256, lambda _: None) if sha256 else chunks(source)
+        for chunk in content:
             file.write(chunk)
 
 
@@ -104,12 +106,13 @@ def local_file(path: Path) -> Path:
         return path
     sha256 = digest_in(path.name)
     with _downloading:
-        known = _uploaded.get(sha256 or "")
-        if known and known.is_file() and sha256_of(known) == sha256:
-            return known
+        original = _uploaded.get(sha256 or "")
+        if original and original.is_file() and sha256_of(original) == sha256:
+            return original
         folder = _downloads(cache_dir())
         copy = folder / (sha256 or hashlib.sha256(str(path).encode()).hexdigest())
-        if not (sha256 and copy.exists()):
+        # An object without a digest in its name may have changed since the last download.
+        if not sha256 or not copy.exists():
             download(path, copy, sha256)
     return copy
 
@@ -138,6 +141,6 @@ def _downloads(cache: Path) -> Path:
                 if not locks.is_held(other):
                     shutil.rmtree(other)
         own = Path(tempfile.mkdtemp(dir=parent))
-        locks.try_lock(os.open(own, os.O_RDONLY))
+        locks.try_lock(os.open(own, os.O_RDONLY))  # Held until the process exits.
     atexit.register(shutil.rmtree, own, ignore_errors=True)
     return own
