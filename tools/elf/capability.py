@@ -22,8 +22,12 @@ NAMES = (
 ).split()
 """Capability names by bit number, without the `cap_` prefix."""
 
-_REVISIONS = {0x01000000: 1, 0x02000000: 2, 0x03000000: 2}
-"""The number of 32-bit words in each capability set, by revision of the format."""
+_REVISION_MASK = 0xFF000000
+_REVISION_2 = 0x02000000
+_EFFECTIVE = 1
+_PAIRS_BY_REVISION = {0x01000000: 1, _REVISION_2: 2, 0x03000000: 2}
+_MAGIC_BYTES = 4
+_PAIR_BYTES = 8
 
 
 def capability_text(raw: bytes) -> str:
@@ -32,16 +36,22 @@ def capability_text(raw: bytes) -> str:
     Raises:
         ElfError: the attribute is truncated or has an unknown revision.
     """
-    if len(raw) < 4:
+    if len(raw) < _MAGIC_BYTES:
         raise ElfError(f"security.capability is too short: {len(raw)} bytes")
     (magic,) = struct.unpack_from("<I", raw)
-    words = _REVISIONS.get(magic & 0xFF000000)
-    if words is None or len(raw) < 4 + 8 * words:
+    pair_count = _PAIRS_BY_REVISION.get(magic & _REVISION_MASK)
+    if pair_count is None or len(raw) < _MAGIC_BYTES + _PAIR_BYTES * pair_count:
         raise ElfError(f"security.capability has an unknown format: {magic:#010x}")
-    pairs = [struct.unpack_from("<II", raw, 4 + 8 * index) for index in range(words)]
-    permitted = sum(pair[0] << (32 * index) for index, pair in enumerate(pairs))
-    inheritable = sum(pair[1] << (32 * index) for index, pair in enumerate(pairs))
-    sets = ("e" if magic & 1 else "") + ("p" if permitted else "") + ("i" if inheritable else "")
+    permitted = 0
+    inheritable = 0
+    for index in range(pair_count):
+        offset = _MAGIC_BYTES + _PAIR_BYTES * index
+        permitted_word, inheritable_word = struct.unpack_from("<II", raw, offset)
+        permitted |= permitted_word << (32 * index)
+        inheritable |= inheritable_word << (32 * index)
+    sets = "e" if magic & _EFFECTIVE else ""
+    sets += "p" if permitted else ""
+    sets += "i" if inheritable else ""
     return f"{','.join(_names(permitted | inheritable))}={sets}"
 
 
@@ -63,12 +73,18 @@ def encode_capabilities(text: str) -> bytes:
             operator = action[0]
             flags = action[1:]
             for flag in sets:
-                if operator == "=" or (operator == "-" and flag in flags):
+                if operator == "=":
                     sets[flag] &= ~bits
-                if operator != "-" and flag in flags:
+                if flag not in flags:
+                    continue
+                if operator == "-":
+                    sets[flag] &= ~bits
+                else:
                     sets[flag] |= bits
-    words = (sets[flag] >> shift & 0xFFFFFFFF for shift in (0, 32) for flag in "pi")
-    return struct.pack("<5I", 0x02000000 | bool(sets["e"]), *words)
+    magic = _REVISION_2 | (_EFFECTIVE if sets["e"] else 0)
+    low_pair = (sets["p"] & 0xFFFFFFFF, sets["i"] & 0xFFFFFFFF)
+    high_pair = (sets["p"] >> 32, sets["i"] >> 32)
+    return struct.pack("<5I", magic, *low_pair, *high_pair)
 
 
 def _bits(names: str) -> int:

@@ -42,6 +42,9 @@ DF_BIND_NOW = 0x8
 DF_1_NOW = 0x1
 DF_1_PIE = 0x08000000
 PF_X = 1
+EI_CLASS = 4
+EI_DATA = 5
+EI_NIDENT = 16
 
 # pyelftools raises the first two. ValueError and OverflowError come from seeking to an out-of-range
 # offset in a corrupt header. ValueError also covers UnicodeDecodeError.
@@ -80,25 +83,25 @@ def _parse(stream: BinaryIO) -> ElfInfo:
     header: Mapping[str, Any] = struct_parse(structs.Elf_Ehdr, stream, stream_pos=0)
     segments = tuple(_segments(stream, structs, header))
     entries = tuple(_dynamic(stream, structs, segments))
-    strings = _file_offset(segments, _value(entries, DT_STRTAB))
+    string_table = _file_offset(segments, _value(entries, DT_STRTAB))
     interpreter = _interpreter(stream, segments)
     tags = {tag for tag, _ in entries}
     flags = _value(entries, DT_FLAGS)
     flags_1 = _value(entries, DT_FLAGS_1)
+    is_program = bool(interpreter or flags_1 & DF_1_PIE)
+    bind_now = DT_BIND_NOW in tags or bool(flags & DF_BIND_NOW) or bool(flags_1 & DF_1_NOW)
+    sonames = _strings(stream, string_table, entries, DT_SONAME)
     return ElfInfo(
-        kind=_kind(str(header["e_type"]), bool(interpreter or flags_1 & DF_1_PIE)),
+        kind=_kind(str(header["e_type"]), position_independent_program=is_program),
         machine=str(header["e_machine"]),
         bits=structs.elfclass,
         interpreter=interpreter,
-        soname="".join(_strings(stream, strings, entries, DT_SONAME)[:1]),
-        needed=_strings(stream, strings, entries, DT_NEEDED),
-        rpath=_split(_strings(stream, strings, entries, DT_RPATH)),
-        runpath=_split(_strings(stream, strings, entries, DT_RUNPATH)),
+        soname=sonames[0] if sonames else "",
+        needed=_strings(stream, string_table, entries, DT_NEEDED),
+        rpath=_split(_strings(stream, string_table, entries, DT_RPATH)),
+        runpath=_split(_strings(stream, string_table, entries, DT_RUNPATH)),
         textrel=DT_TEXTREL in tags or bool(flags & DF_TEXTREL),
-        relro=_relro(
-            segments,
-            DT_BIND_NOW in tags or bool(flags & DF_BIND_NOW | flags_1 & DF_1_NOW),
-        ),
+        relro=_relro(segments, bind_now),
         stack=_stack(segments),
     )
 
@@ -106,13 +109,13 @@ def _parse(stream: BinaryIO) -> ElfInfo:
 def _structs(stream: BinaryIO) -> ELFStructs:
     """Return the struct layouts for the class and byte order in the file's e_ident."""
     stream.seek(0)
-    ident = stream.read(16)
-    if len(ident) < 16 or ident[:4] != MAGIC:
+    ident = stream.read(EI_NIDENT)
+    if len(ident) < EI_NIDENT or not ident.startswith(MAGIC):
         raise ElfError("not an ELF file")
-    bits = {1: 32, 2: 64}.get(ident[4])
-    little_endian = {1: True, 2: False}.get(ident[5])
+    bits = {1: 32, 2: 64}.get(ident[EI_CLASS])
+    little_endian = {1: True, 2: False}.get(ident[EI_DATA])
     if bits is None or little_endian is None:
-        raise ElfError(f"unknown ELF class {ident[4]} or byte order {ident[5]}")
+        raise ElfError(f"unknown ELF class {ident[EI_CLASS]} or byte order {ident[EI_DATA]}")
     return _layouts(little_endian, bits)
 
 
@@ -153,29 +156,32 @@ def _dynamic(
         return
     if segment.size > MAX_DYNAMIC:
         raise ElfError(f"dynamic table has {segment.size} bytes, the limit is {MAX_DYNAMIC}")
-    pair = struct.Struct(
-        ("<" if structs.little_endian else ">") + ("II" if structs.elfclass == 32 else "QQ")
-    )
+    byte_order = "<" if structs.little_endian else ">"
+    entry = struct.Struct(byte_order + ("II" if structs.elfclass == 32 else "QQ"))
     data = _read(stream, segment.offset, segment.size)
-    for tag, value in pair.iter_unpack(data[: len(data) - len(data) % pair.size]):
+    whole_entries = data[: len(data) - len(data) % entry.size]
+    for tag, value in entry.iter_unpack(whole_entries):
         if tag == DT_NULL:
             return
         yield tag, value
 
 
 def _strings(
-    stream: BinaryIO, table: int | None, entries: Entries, wanted_tag: int
+    stream: BinaryIO, table_offset: int | None, entries: Entries, wanted_tag: int
 ) -> tuple[str, ...]:
-    values = tuple(value for tag, value in entries if tag == wanted_tag)
-    if values and table is None:
+    """Return the strings of all entries with a tag. Their values are offsets into the table."""
+    offsets = tuple(value for tag, value in entries if tag == wanted_tag)
+    if not offsets:
+        return ()
+    if table_offset is None:
         raise ElfError("the dynamic string table is not in a loadable segment")
-    return tuple(_string(stream, (table or 0) + value) for value in values)
+    return tuple(_string(stream, table_offset + offset) for offset in offsets)
 
 
 def _string(stream: BinaryIO, offset: int) -> str:
     stream.seek(offset)
-    text, end, _ = stream.read(MAX_STRING).partition(b"\0")
-    if not end:
+    text, terminator, _ = stream.read(MAX_STRING).partition(b"\0")
+    if not terminator:
         raise ElfError(f"unterminated string at offset {offset}")
     return text.decode("utf-8")
 

@@ -72,15 +72,21 @@ class Tree:
         return self._walk(posixpath.normpath(path), _MAX_LINKS)
 
     def _walk(self, path: str, links_left: int) -> str | None:
+        """Resolve the parent of `path`, and then its last component, if that is a link."""
         if path in self._resolved:
             return self._resolved[path]
         parent, name = posixpath.split(path)
         real_parent = self._walk(parent, links_left)
-        real = None if real_parent is None else posixpath.join(real_parent, name)
-        entry = None if real is None else self._entries.get(real)
-        if real_parent is not None and entry is not None and entry.is_link:
-            target = posixpath.normpath(posixpath.join(real_parent, entry.target))
-            real = self._walk(target, links_left - 1) if links_left else None
+        real: str | None = None
+        if real_parent is not None:
+            unresolved = posixpath.join(real_parent, name)
+            entry = self._entries.get(unresolved)
+            if entry is None or not entry.is_link:
+                real = unresolved
+            elif links_left:
+                target = posixpath.normpath(posixpath.join(real_parent, entry.target))
+                real = self._walk(target, links_left - 1)
+        # A walk that began with fewer links left may have given up too early, so it is not cached.
         if links_left == _MAX_LINKS:
             self._resolved[path] = real
         return real

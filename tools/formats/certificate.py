@@ -16,7 +16,11 @@ from tools.image.boot import key_lists
 
 _EC2_DICTIONARY = 0x6BB7D9F7
 """The Adler-32 of the zlib dictionary that version 0 of EC2's format names. It is never used."""
+_EC2_VERSION = 0
+_ZLIB_HEADER = 0x78F9
+"""Deflate with the best compression. The checksum of a preset dictionary follows."""
 _CASTAGNOLI = 0x82F63B78
+"""The polynomial of CRC-32C, with its bits reversed."""
 
 
 def write(job: Job) -> None:
@@ -57,14 +61,21 @@ def azure_profile(certificate: bytes) -> str:
 
 
 def ec2_variables(certificate: bytes) -> bytes:
-    """Return the `--uefi-data` of an AMI that trusts only this certificate."""
+    """Return the `--uefi-data` of an AMI that trusts only this certificate.
+
+    It is the base64 of a magic string, a checksum, a version and a zlib stream. The stream holds
+    the number of UEFI variables, and then each variable.
+    """
     value = key_lists.own_list(certificate)
+    empty_digest = bytes(32)
     store = struct.pack("<Q", len(key_lists.VENDORS))
     for name, vendor in key_lists.VENDORS.items():
         store += _sized(name.encode()) + _sized(value) + UUID(vendor).bytes_le
-        store += struct.pack("<I", key_lists.ATTRIBUTES) + key_lists.TIME + _sized(bytes(32))
-    stream = struct.pack(">HI", 0x78F9, _EC2_DICTIONARY) + zlib.compress(store, 9, wbits=-15)
-    body = struct.pack("<I", 0) + stream + struct.pack(">I", zlib.adler32(store))
+        store += struct.pack("<I", key_lists.ATTRIBUTES) + key_lists.TIME + _sized(empty_digest)
+    zlib_header = struct.pack(">HI", _ZLIB_HEADER, _EC2_DICTIONARY)
+    raw_deflate = zlib.compress(store, level=9, wbits=-zlib.MAX_WBITS)
+    zlib_trailer = struct.pack(">I", zlib.adler32(store))
+    body = struct.pack("<I", _EC2_VERSION) + zlib_header + raw_deflate + zlib_trailer
     return base64.b64encode(b"AMZNUEFI" + struct.pack("<I", _crc32c(body)) + body)
 
 

@@ -33,8 +33,9 @@ They keep STATE in memory, so that no disk is modified, and log in automatically
 """
 _LIVE_UKI = "EFI/Linux/live.efi"
 _LIVE_SLOT = f"{_LIVE_UKI}.extra.d/root.raw"
-_INSTALL_SETTINGS, _INSTALL_SETTINGS_BYTES = "install.tar", 1 << 20
+_INSTALL_SETTINGS = "install.tar"
 """The empty file into which `./strake installer` writes. See `services.installer.settings`."""
+_INSTALL_SETTINGS_BYTES = 1 << 20
 _ROOT_ARGUMENTS = ("dm-mod.create=", "dm-mod.waitfor=", "root=", "rootfstype=", "init=")
 
 
@@ -78,7 +79,7 @@ def write_iso(job: Job) -> None:
     root.mkdir()
     esp = root / "esp.img"
     live = job.step.inputs["live"] / "live.efi"
-    files = {
+    esp_files = {
         **boot_programs(job.step, always_shim=True),
         "loader/loader.conf": job.step.inputs["templates"] / "loader.conf",
         _LIVE_UKI: live,
@@ -86,28 +87,27 @@ def write_iso(job: Job) -> None:
     }
     grub = job.step.inputs.get("bios")
     # coreos-install needs the release's UKI, in addition to the root slot in memory.
-    kernel = f"EFI/Linux/{job.brand.id}_{job.version}.efi"
-    for path, source in {
-        kernel: job.step.inputs["uki"] / "strake.efi",
-        boot_files.CERTIFICATE: files[boot_files.CERTIFICATE],
-        **(
-            {f"loader/{name}": grub / name for name in ("bios.img", "eltorito.img")} if grub else {}
-        ),
-    }.items():
+    iso_files = {
+        f"EFI/Linux/{job.brand.id}_{job.version}.efi": job.step.inputs["uki"] / "strake.efi",
+        boot_files.CERTIFICATE: esp_files[boot_files.CERTIFICATE],
+    }
+    if grub:
+        iso_files |= {f"loader/{name}": grub / name for name in ("bios.img", "eltorito.img")}
+    for path, source in iso_files.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         copy(source, root / path)
     (root / _INSTALL_SETTINGS).write_bytes(bytes(_INSTALL_SETTINGS_BYTES))
-    for_bios: list[str | Path] = []
+    bios_options: list[str | Path] = []
     if grub:
         (root / "loader/bios.cfg").write_text(_grub_script(live, esp.name, job))
-        for_bios = [
+        bios_options = [
             "-b", "loader/eltorito.img", "-no-emul-boot", "-boot-load-size", "4",
             "-boot-info-table", "--grub2-boot-info", "--grub2-mbr", grub / "hybrid.img",
             "-eltorito-alt-boot",
         ]  # fmt: skip
-    make_fat(files, esp, f"{job.brand.id} {job.version}", job.step.epoch)
+    make_fat(esp_files, esp, f"{job.brand.id} {job.version}", job.step.epoch)
     env = {"SOURCE_DATE_EPOCH": str(job.step.epoch)}
-    volume = f"{job.brand.id}_{job.version}".upper().replace(".", "_").replace("-", "_")[:32]
+    volume_id = f"{job.brand.id}_{job.version}".upper().replace(".", "_").replace("-", "_")[:32]
     run(
         [
             "xorriso",
@@ -117,8 +117,8 @@ def write_iso(job: Job) -> None:
             "-r",
             "--set_all_file_dates", f"={job.step.epoch}",
             "-o", job.target(),
-            "-V", volume,
-            *for_bios,
+            "-V", volume_id,
+            *bios_options,
             "-e", esp.name,
             "-no-emul-boot",
             # The El Torito size field is too small for the real size. Firmware reads a value
@@ -152,11 +152,11 @@ def make_fat(files: dict[str, Path], target: Path, seed: str, epoch: int) -> Non
     """Create a FAT32 image that is just large enough for `files`."""
     env = {"SOURCE_DATE_EPOCH": str(epoch), "MTOOLSRC": "/dev/null"}
     size = sum(path.stat().st_size for path in files.values())
-    # The size in KiB: that of the files, plus 2 % and 2 MiB for the file system's own data.
-    blocks = size * 102 // 100 // 1024 + 2048
+    # Add 2 % and 2 MiB for the file system's own data.
+    size_kib = size * 102 // 100 // 1024 + 2048
     serial = derive.serial(seed, "esp")
     run(
-        ["mkfs.vfat", "--invariant", "-F32", "-nBOOT", f"-i{serial}", "-C", target, str(blocks)],
+        ["mkfs.vfat", "--invariant", "-F32", "-nBOOT", f"-i{serial}", "-C", target, str(size_kib)],
         env=env,
     )
     folders = {str(parent) for path in files for parent in Path(path).parents} - {"."}

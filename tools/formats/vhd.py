@@ -42,24 +42,25 @@ def footer(size: int, identifier: UUID, epoch: int) -> bytes:
         return _FOOTER.pack(
             b"conectix",
             2,  # features: the reserved bit is always set
-            0x00010000,
+            0x00010000,  # format version 1.0
             0xFFFFFFFFFFFFFFFF,  # no dynamic header
             epoch - _EPOCH_2000,
             b"win ",  # creator application; Azure and Hyper-V check neither it nor the host OS
-            0x000A0000,
+            0x000A0000,  # creator version 10.0
             b"Wi2k",  # creator host OS
-            size,
-            size,
+            size,  # original size
+            size,  # current size
             cylinders,
             heads,
             sectors,
             2,  # disk type: fixed
             checksum,
             identifier.bytes,
-            0,
+            0,  # no saved state
         )
 
-    return pack(~sum(pack(0)) & 0xFFFFFFFF)
+    byte_sum = sum(pack(checksum=0))
+    return pack(checksum=~byte_sum & 0xFFFFFFFF)
 
 
 def geometry(total: int) -> tuple[int, int, int]:

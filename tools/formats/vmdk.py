@@ -22,18 +22,18 @@ from tools.formats.errors import FormatError
 
 SECTOR = 512
 GRAIN = 1 << 16
-_PER_GRAIN = GRAIN // SECTOR
-_PER_TABLE = 512
+_SECTORS_PER_GRAIN = GRAIN // SECTOR
+_GRAINS_PER_TABLE = 512
 _DESCRIPTOR_AT = 1
 _DESCRIPTOR_SECTORS = 20
-_OVERHEAD = 128
+_FIRST_GRAIN_AT = 128
 _LEVEL = 6
 _FLAGS = 1 | 1 << 16 | 1 << 17
 """Header flags: valid newline detection test, compressed grains, markers."""
-_AT_END = 0xFFFFFFFFFFFFFFFF
-_TABLE = 1
-_DIRECTORY = 2
-_FOOTER = 3
+_DIRECTORY_AT_END = 0xFFFFFFFFFFFFFFFF
+_TABLE_MARKER = 1
+_DIRECTORY_MARKER = 2
+_FOOTER_MARKER = 3
 _HEADER = struct.Struct("<4sIIQQQQIQQQB4sH433x")
 
 _DESCRIPTOR_TEMPLATE = """\
@@ -70,35 +70,35 @@ def write(disk: Disk, target: Path, content_id: bytes, jobs: int = 1) -> None:
         )
     sectors = disk.size // SECTOR
     with target.open("wb") as out:
-        out.write(_header(sectors, _AT_END))
+        out.write(_header(sectors, _DIRECTORY_AT_END))
         out.write(
             _descriptor(sectors, target.name, content_id).ljust(_DESCRIPTOR_SECTORS * SECTOR, b"\0")
         )
-        out.write(bytes((_OVERHEAD - _DESCRIPTOR_SECTORS - _DESCRIPTOR_AT) * SECTOR))
+        out.write(bytes((_FIRST_GRAIN_AT - _DESCRIPTOR_SECTORS - _DESCRIPTOR_AT) * SECTOR))
         directory = _write_grains(disk, out, jobs)
-        table_count = -(-sectors // (_PER_GRAIN * _PER_TABLE))
-        compressed = struct.pack(
-            f"<{table_count}I", *(directory.get(i, 0) for i in range(table_count))
-        )
-        directory_at = _write_metadata(out, _DIRECTORY, _padded(compressed))
-        _write_metadata(out, _FOOTER, _header(sectors, directory_at))
-        out.write(bytes(SECTOR))
+        table_count = -(-sectors // (_SECTORS_PER_GRAIN * _GRAINS_PER_TABLE))  # rounded up
+        table_sectors = (directory.get(index, 0) for index in range(table_count))
+        packed_directory = struct.pack(f"<{table_count}I", *table_sectors)
+        directory_at = _write_metadata(out, _DIRECTORY_MARKER, _padded(packed_directory))
+        _write_metadata(out, _FOOTER_MARKER, _header(sectors, directory_at))
+        out.write(bytes(SECTOR))  # the end marker
 
 
 def _write_grains(disk: Disk, out: IO[bytes], jobs: int) -> dict[int, int]:
     """Write the grains and grain tables. Return the sector of each table, by table index."""
     directory: dict[int, int] = {}
     table: dict[int, int] = {}
-    current = 0
+    table_index = 0
     for index, compressed in parallel_map(_deflate, disk.nonzero_blocks(GRAIN), jobs):
-        if index // _PER_TABLE != current and table:
-            directory[current] = _write_grain_table(out, table)
+        if index // _GRAINS_PER_TABLE != table_index and table:
+            directory[table_index] = _write_grain_table(out, table)
             table = {}
-        current = index // _PER_TABLE
-        table[index % _PER_TABLE] = out.tell() // SECTOR
-        out.write(_padded(struct.pack("<QI", index * _PER_GRAIN, len(compressed)) + compressed))
+        table_index = index // _GRAINS_PER_TABLE
+        table[index % _GRAINS_PER_TABLE] = out.tell() // SECTOR
+        marker = struct.pack("<QI", index * _SECTORS_PER_GRAIN, len(compressed))
+        out.write(_padded(marker + compressed))
     if table:
-        directory[current] = _write_grain_table(out, table)
+        directory[table_index] = _write_grain_table(out, table)
     return directory
 
 
@@ -108,8 +108,8 @@ def _deflate(item: tuple[int, bytes]) -> tuple[int, bytes]:
 
 
 def _write_grain_table(out: IO[bytes], table: dict[int, int]) -> int:
-    entries = (table.get(index, 0) for index in range(_PER_TABLE))
-    return _write_metadata(out, _TABLE, struct.pack(f"<{_PER_TABLE}I", *entries))
+    entries = (table.get(index, 0) for index in range(_GRAINS_PER_TABLE))
+    return _write_metadata(out, _TABLE_MARKER, struct.pack(f"<{_GRAINS_PER_TABLE}I", *entries))
 
 
 def _write_metadata(out: IO[bytes], kind: int, data: bytes) -> int:
@@ -123,18 +123,18 @@ def _write_metadata(out: IO[bytes], kind: int, data: bytes) -> int:
 def _header(sectors: int, directory_at: int) -> bytes:
     return _HEADER.pack(
         b"KDMV",
-        3,
+        3,  # version
         _FLAGS,
-        -(-sectors // _PER_GRAIN) * _PER_GRAIN,
-        _PER_GRAIN,
+        -(-sectors // _SECTORS_PER_GRAIN) * _SECTORS_PER_GRAIN,  # capacity, in whole grains
+        _SECTORS_PER_GRAIN,
         _DESCRIPTOR_AT,
         _DESCRIPTOR_SECTORS,
-        _PER_TABLE,
+        _GRAINS_PER_TABLE,
         0,  # no redundant grain directory
         directory_at,
-        _OVERHEAD,
+        _FIRST_GRAIN_AT,
         0,  # shut down cleanly
-        b"\n \r\n",
+        b"\n \r\n",  # for the newline detection test
         1,  # deflate
     )
 

@@ -37,7 +37,10 @@ _MISSING_FONTS = b"url(./assets/fonts/RedHat"
 _FONTS = b"url(../../static/fonts/RedHat"
 _DEFAULT_COLOUR = "#0066cc"
 _BACKGROUNDS = {"light": ("#f2f2f2", "#c7c7c7"), "dark": ("#383838", "#5a5a5a")}
-"""For each theme, the page background with the least contrast, and a shade that demands more."""
+"""For each theme, the backgrounds against which the normal and the hover colour must be readable.
+
+The first is the page background with the least contrast. The second demands more contrast.
+"""
 
 
 def build(step: guest.Step) -> None:
@@ -71,6 +74,7 @@ def with_served_fonts(tree: Mapping[str, Node]) -> Iterator[Node]:
 
 
 def _below(directory: str, source: Path) -> Iterator[Node]:
+    """Yield the files of `source` as nodes in `directory`, without type stubs and gRPC stubs."""
     for node in from_directory(source, "services"):
         if not node.path.endswith((".pyi", "_pb2_grpc.py")):
             yield replace(node, path=f"{directory}/{node.path}")
@@ -85,8 +89,11 @@ def branded(tree: Mapping[str, Node], brand: Brand, template: str) -> Iterator[N
     yield file(f"{directory}/logo.svg", brand.logo.read_bytes(), "brand")
     yield file(f"{directory}/branding.css", stylesheet(template, brand).encode(), "brand")
     for path, node in tree.items():
-        if _PAGE.fullmatch(path) and b"/branding.css" not in (page := content(tree, path)):
-            yield replace(node, blob=Blob.of(page.replace(b"</head>", _STYLESHEET + b"</head>", 1)))
+        if _PAGE.fullmatch(path):
+            page = content(tree, path)
+            if b"/branding.css" not in page:
+                linked_page = page.replace(b"</head>", _STYLESHEET + b"</head>", 1)
+                yield replace(node, blob=Blob.of(linked_page))
         elif path.startswith("usr/lib/systemd/") and node.blob is not None:
             yield replace(node, blob=Blob.of(rebrand(node.blob.read(), brand)))
 
@@ -98,9 +105,10 @@ def stylesheet(template: str, brand: Brand) -> str:
     """
     colour = colours.from_ansi(brand.colour) or colours.parse(_DEFAULT_COLOUR)
     # The login page reads the name from a CSS string, and inserts it as HTML.
-    values = {"name": re.sub(r"[^\w ]", lambda match: f"&#{ord(match[0])};", brand.name)}
-    for theme, backgrounds in _BACKGROUNDS.items():
-        for key, background in zip((theme, f"{theme}_hover"), backgrounds, strict=True):
+    escaped_name = re.sub(r"[^\w ]", lambda match: f"&#{ord(match[0])};", brand.name)
+    values = {"name": escaped_name}
+    for theme, (normal, hover) in _BACKGROUNDS.items():
+        for key, background in ((theme, normal), (f"{theme}_hover", hover)):
             values[key] = colours.to_hex(colours.with_contrast(colour, colours.parse(background)))
     return string.Template(template).substitute(values) + style_sheet.brand_rules(brand.overlay)
 

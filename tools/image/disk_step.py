@@ -16,6 +16,7 @@ import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from uuid import UUID
 
 from services.lib.disk import gpt, partition_types
 from services.lib.files import sha256
@@ -77,14 +78,14 @@ def build(step: guest.Step) -> None:
             target.make_ext4()
     guest.progress("compress the disk")
     with ThreadPoolExecutor() as pool:
-        compressed = pool.submit(sparse.compress, disk, step.out / "disk.raw.zst", step.jobs)
+        compression = pool.submit(sparse.compress, disk, step.out / "disk.raw.zst", step.jobs)
         for name, source in _COPIED_INPUTS:
             shutil.copyfile(step.inputs[name] / source, step.out / source)
         if (initrd := step.inputs["kernel"] / "initrd").exists():
             shutil.copyfile(initrd, step.out / "initrd")
-        raw = sparse.digest(disk)
-        compressed.result()
-    metadata = describe(step.out, raw, table, uki, slot)
+        raw_digest = sparse.digest(disk)
+        compression.result()
+    metadata = describe(step.out, raw_digest, table, uki, slot)
     if "architecture" in uki:  # uki.json leaves it out for x86-64, and so does image.json.
         metadata["architecture"] = uki["architecture"]
     (step.out / "image.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
@@ -97,24 +98,24 @@ def partition_table(
 
     The root partition gets `root_uuid`, which is derived from the dm-verity root hash.
     """
-    at = _ALIGN
+    first_sector = _ALIGN
     parts = []
     for spec in disk_layout.partitions:
         sectors = spec.bytes // gpt.SECTOR
         uuid = derive.uuid(disk_layout.seed, f"{spec.label} partition")
         if spec.content == "root":
-            uuid = type(uuid)(root_uuid)
+            uuid = UUID(root_uuid)
         attributes = _ATTRIBUTES.get(spec.content, 0)
-        end = at + sectors - 1
+        last_sector = first_sector + sectors - 1
         # Each architecture has its own partition type for a root, and one layout serves them all.
         is_slot = spec.type in partition_types.ROOT.values()
         kind = partition_types.ROOT[architecture] if is_slot else spec.type
-        parts.append(gpt.Partition(kind, uuid, at, end, spec.label, attributes))
-        at += sectors
+        parts.append(gpt.Partition(kind, uuid, first_sector, last_sector, spec.label, attributes))
+        first_sector += sectors
     # The last MiB has the backup of the table. The BIOS loader is before the first usable sector.
     return gpt.Table(
         derive.uuid(disk_layout.seed, "disk"),
-        sectors=at + _ALIGN,
+        sectors=first_sector + _ALIGN,
         partitions=tuple(parts),
         first_usable=bios.END_SECTOR,
     )
@@ -178,8 +179,8 @@ def write_partition(source: Path, disk: Path, partition: gpt.Partition) -> None:
         position = 0
         while left:
             sent = os.sendfile(out.fileno(), data.fileno(), position, left)
-            position = position + sent
-            left = left - sent
+            position += sent
+            left -= sent
 
 
 def describe(

@@ -29,7 +29,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -73,7 +73,8 @@ def build(step: guest.Step, customize: Customize | None = None) -> None:
     With the parameter `archive`, the extension's /usr is also written as NAME.tar. The release
     checks read that archive, because they cannot open the image.
     """
-    step, name = flavor.with_plain_inputs(step), str(step.params["name"])
+    step = flavor.with_plain_inputs(step)
+    name = str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
     tree = compose(step, name, step.build / "debs", customize)
     tar = step.build / "usr.tar"
@@ -107,8 +108,8 @@ def compose(
     tree = merge.merge(debs.read_all(step.debs, versions, spool, step.jobs), {})
     base = step.inputs["base"]
     index = tarball.load_index(base / "base.json", base / "base.tar")
-    present = index.members
-    image_notices = licences.in_tree({path: entry.node for path, entry in present.items()})
+    image = {path: entry.node for path, entry in index.members.items()}
+    image_notices = licences.in_tree(image)
     notices = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED), image_notices)
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
     if notices:
@@ -122,38 +123,45 @@ def compose(
         check_overlay(overlay, name)
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
-        if (links := source / "tree.toml").exists():
+        if (tree_toml := source / "tree.toml").exists():
             debian = config.codename(index.tree())
             architecture = flavor.architecture(step)
-            changes = config.parse(textfile.read(links), f"{name}/tree.toml", debian, architecture)
+            text = textfile.read(tree_toml)
+            changes = config.parse(text, f"{name}/tree.toml", debian, architecture)
             stale_rules.require_none(apply.apply_tree_config(tree, changes))
     if customize is not None:
         customize(tree, step)
     brand = load_brand(step.inputs["brand"])
     level = load_version(step.inputs["version"]).build
     apply.overlay(tree, [release_file(name, brand.id, level, flavor.architecture(step))])
-    # An extension must not hide a file of the OS image, with two exceptions. A file of the
-    # extension's overlay may do so on purpose. And both files may come from the same package,
-    # because a brand may have added one of the extension's packages to its image. A node's `origin`
-    # is "overlay" or the name of its package.
-    duplicates = sorted(
-        path
-        for path, node in tree.items()
-        if node.kind is not Kind.DIRECTORY
-        and path in present
-        and node.origin != "overlay"
-        and not (node.origin in versions and node.origin == present[path].node.origin)
-    )
+    _check_hides_nothing(tree, image, versions, name)
+    if "installed" in step.inputs:
+        image |= installed.load(step.inputs["installed"]).nodes
+    check_merged(tree, image, name)
+    return tree
+
+
+def _check_hides_nothing(
+    tree: Mapping[str, Node], image: Mapping[str, Node], packages: Container[str], name: str
+) -> None:
+    """Raise ImageError if the extension hides a file of the OS image.
+
+    There are two exceptions. A file of the extension's overlay may do so on purpose. And both files
+    may come from the same package, because a brand may have added one of the extension's
+    `packages` to its image.
+    """
+    duplicates = []
+    for path, node in sorted(tree.items()):
+        if node.kind is Kind.DIRECTORY or path not in image:
+            continue
+        from_same_package = node.origin in packages and node.origin == image[path].origin
+        if node.origin != "overlay" and not from_same_package:
+            duplicates.append(path)
     if duplicates:
         raise ImageError(
             f"{name}: /{duplicates[0]} ({tree[duplicates[0]].origin}) is already in the image",
             "remove the package from the extension's set",
         )
-    image = {path: entry.node for path, entry in present.items()}
-    if "installed" in step.inputs:
-        image |= installed.load(step.inputs["installed"]).nodes
-    check_merged(tree, image, name)
-    return tree
 
 
 def check_overlay(overlay: Iterable[Node], name: str) -> None:
@@ -211,7 +219,10 @@ def check_merged(tree: Mapping[str, Node], image: Mapping[str, Node], name: str)
         for violation in elf_report.violations
         if violation.path.lstrip("/") in tree
     ]
-    lines += [line for line in apply.dangling_links(merged, ()) if line[1:].split(" ")[0] in tree]
+    for line in apply.dangling_links(merged, ()):
+        link = line.partition(" ")[0].removeprefix("/")
+        if link in tree:
+            lines.append(line)
     lines += ordering.cycles(merged)
     if lines:
         raise TreeError(f"{name} has {len(lines)} problems:\n  " + "\n  ".join(lines))
@@ -219,15 +230,15 @@ def check_merged(tree: Mapping[str, Node], image: Mapping[str, Node], name: str)
 
 def subtree(tree: Mapping[str, Node], top: str) -> dict[str, Node]:
     """Return the subtree under `top` as a tree of its own, with all nodes owned by root."""
-    found = {"": directory("", "os/image")}
+    nodes = {"": directory("", "os/image")}
     for path, node in tree.items():
         if path.startswith(f"{top}/"):
             inner = path.removeprefix(f"{top}/")
             target = node.target
             if node.kind is Kind.HARDLINK:
                 target = target.removeprefix(f"{top}/")
-            found[inner] = replace(node, path=inner, target=target, uid=0, gid=0)
-    return found
+            nodes[inner] = replace(node, path=inner, target=target, uid=0, gid=0)
+    return nodes
 
 
 def labelled(tree: Mapping[str, Node]) -> dict[str, Node]:
@@ -248,20 +259,20 @@ def write_image(
     architecture: Architecture = architectures.DEFAULT,
 ) -> None:
     """Write a GPT disk image with a data partition and a hash tree partition."""
-    tree = data.with_suffix(".verity")
-    tree.write_bytes(hash_tree)
+    hashes = data.with_suffix(".verity")
+    hashes.write_bytes(hash_tree)
     at = _ALIGN
     parts = []
     for kind, uuid, label, source in (
         (partition_types.USR[architecture], hash_info.partition_uuid, "usr", data),
-        (partition_types.USR_VERITY[architecture], hash_info.tree_uuid, "usr-verity", tree),
+        (partition_types.USR_VERITY[architecture], hash_info.tree_uuid, "usr-verity", hashes),
     ):
         sectors = -(-source.stat().st_size // layout.MIB) * _ALIGN  # rounded up to whole MiB
         parts.append(gpt.Partition(kind, uuid, at, at + sectors - 1, label, gpt.READ_ONLY))
         at += sectors
     table = gpt.Table(derive.uuid(seed, "disk"), at + _ALIGN, tuple(parts))
     write_table(table, image)
-    for source, part in zip((data, tree), table.partitions, strict=True):
+    for source, part in zip((data, hashes), table.partitions, strict=True):
         write_partition(source, image, part)
 
 
