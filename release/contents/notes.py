@@ -143,9 +143,8 @@ def _concerns_users(commit: Change, brand: Brand) -> bool:
     if commit.subject.startswith("Update ") and all(map(_BUMPED.fullmatch, commit.paths)):
         return False
     own = BRANDS / brand.directory.name
-    paths = map(
-        Path, set(commit.paths) - {(own / path).as_posix() for path in _notes_in(commit, brand)}
-    )
+    note_paths = {(own / path).as_posix() for path in _notes_in(commit, brand)}
+    paths = map(Path, set(commit.paths) - note_paths)
     return any(path.is_relative_to(own) or not path.is_relative_to(BRANDS) for path in paths)
 
 
@@ -165,12 +164,10 @@ def _with_merges(tree: WorkTree, brand: Brand, commits: Sequence[Change]) -> lis
             continue
         title = _title_of_merge(commit)
         if title and tree.has_path(commit.parents[1], BRANDS / brand.directory.name):
-            own = {
-                change.id
-                for change in tree.changes(f"{commit.parents[0]}..{commit.id}", merges=True)
-            }
-            merged |= own
-            paths = {path for name in own & by_id.keys() for path in by_id[name].paths}
+            brought_in = tree.changes(f"{commit.parents[0]}..{commit.id}", merges=True)
+            ids = {change.id for change in brought_in}
+            merged |= ids
+            paths = {path for commit_id in ids & by_id.keys() for path in by_id[commit_id].paths}
             body = commit.message.partition("\n")[2]
             listed.append(replace(commit, message=f"{title}\n{body}", paths=tuple(paths)))
     return listed
@@ -198,7 +195,7 @@ def written_text(
     commits = tree.changes(f"{start}..{end}") if start else ()
     released = [written_files(tree, brand, commit) for commit in (*_cuts_among(commits), end)]
     afterwards = tree.changes(f"{end}..HEAD")
-    later = []
+    later = []  # The release's notes with their corrections, at each later cut and at HEAD.
     if corrected := {path for commit in afterwards for path in _notes_in(commit, brand)}:
         # HEAD may be on another branch, where the other files are older than in the release.
         kept = {path: text for path, text in released[-1].items() if path not in corrected}
@@ -231,11 +228,13 @@ def written_files(tree: WorkTree, brand: Brand, commit: str) -> written_notes.Fi
     """Return the brand's files of notes at a commit. Raises GitError."""
     own = BRANDS / brand.directory.name
     found = tree.read_files(commit, own / written_notes.DIRECTORY, own / written_notes.SINGLE_FILE)
-    return {
-        name: written_notes.publishable(data[: written_notes.MAX_BYTES].decode("utf-8", "replace"))
-        for path, data in found.items()
-        if written_notes.is_note(name := path.relative_to(own).as_posix())
-    }
+    texts = {}
+    for path, data in found.items():
+        name = path.relative_to(own).as_posix()
+        if written_notes.is_note(name):
+            text = data[: written_notes.MAX_BYTES].decode("utf-8", "replace")
+            texts[name] = written_notes.publishable(text)
+    return texts
 
 
 def _package_changes(
@@ -245,11 +244,11 @@ def _package_changes(
     directory = BRANDS / brand.directory.name
     shipped = {LOCK: "image", **{directory / path: name for path, name in _BRAND_LOCKS.items()}}
     for path, set_name in shipped.items():
-        before, now = (_locked_set(tree, commit, path, set_name) for commit in (start, end))
+        before, after = (_locked_set(tree, commit, path, set_name) for commit in (start, end))
         from_security_suite = {
-            package.name for package in now.packages if package.suite.endswith(_SECURITY)
+            package.name for package in after.packages if package.suite.endswith(_SECURITY)
         }
-        for change in lock.changes(before, now):
+        for change in lock.changes(before, after):
             is_update = bool(change.before and change.after) and _is_newer(change)
             yield change, change.name in from_security_suite and is_update
 
@@ -265,8 +264,10 @@ def _versions(change: lock.Change) -> tuple[str, str, str]:
 def _locked_set(tree: WorkTree, commit: str, path: Path, set_name: str) -> lock.Lock:
     if not tree.has_path(commit, path):
         return lock.Lock(0, (), (), {})
-    found = lock.parse(tree.read(commit, path), str(path))
-    return replace(found, packages=tuple(p for p in found.packages if set_name in p.sets))
+    locked = lock.parse(tree.read(commit, path), str(path))
+    return replace(
+        locked, packages=tuple(package for package in locked.packages if set_name in package.sets)
+    )
 
 
 def _without_base_brand(subject: str, brand: Brand) -> str:
@@ -294,7 +295,10 @@ def previous_cut(tree: WorkTree, brand: Brand, version: Version) -> tuple[str, V
 
     Return ("", None) if there is none. Raises GitError.
     """
-    return next((cut for cut in cuts(tree, brand) if cut[1] != version), ("", None))
+    for commit, cut_version in cuts(tree, brand):
+        if cut_version != version:
+            return commit, cut_version
+    return "", None
 
 
 def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:

@@ -72,7 +72,7 @@ def require_publishable(brand: Path) -> None:
 
 def markdown_problem(text: str) -> str:
     """Return what would be published by mistake, or would swallow the text that follows, or ""."""
-    fence = ""
+    fence = ""  # The ``` or ~~~ that has opened the current code block.
     for line in text.split("\n"):
         marker = _FENCE.fullmatch(line)
         if fence:
@@ -123,30 +123,37 @@ def new_text(
         # A hotfix may have had the note before the main branch was cut.
         if note.text != known.get(note.path) and not _version_of(note.path)
     ]
-    named = {path: text for files in (*released, *later) for path, text in files.items()}
-    for path, text in sorted(named.items()):
-        own = _version_of(path)
+    # Add the notes whose file names give a version that is new to the channel.
+    latest_texts = {path: text for files in (*released, *later) for path, text in files.items()}
+    for path, text in sorted(latest_texts.items()):
+        named_version = _version_of(path)
         is_reverted = path in reverted and path not in current
-        if own and own <= version and (since is None or own > since) and not is_reverted:
+        if not named_version or is_reverted:
+            continue
+        if named_version <= version and (since is None or named_version > since):
             texts.append(text)
     return "\n\n".join(filter(str.strip, dict.fromkeys(texts)))
 
 
 def _follow(current: dict[str, _Note], files: Files) -> list[_Note]:
-    """Bring the notes, by their paths, up to the next commit's files. Return the new notes."""
+    """Update `current`, the notes by path, to the files of the next commit. Return the new notes.
+
+    Edits and deletions change a note in place, so they also reach notes that were returned before.
+    """
     deleted = [current.pop(path) for path in sorted(current.keys() - files.keys())]
-    renamed = {note.text: note for note in deleted}
+    deleted_by_text = {note.text: note for note in deleted}
     for note in deleted:
         note.is_deleted = True
     new = []
     for path, text in sorted(files.items()):
         if path == SINGLE_FILE:
-            new.append(_Note(path, added_part(current[path].text if path in current else "", text)))
+            before = current[path].text if path in current else ""
+            new.append(_Note(path, added_part(before, text)))
             current[path] = _Note(path, text)
         elif path in current:
             current[path].text = text
-        elif text in renamed:
-            current[path] = renamed[text]
+        elif text in deleted_by_text:  # The file was renamed.
+            current[path] = deleted_by_text[text]
             current[path].is_deleted = False
         else:
             current[path] = _Note(path, text)

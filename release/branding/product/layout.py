@@ -36,6 +36,8 @@ _REPOSITORY = Path("dist/repository")
 Everything else in `dist` can be rebuilt. It stays in the merged tree, and the product has symlinks.
 """
 
+_WRITE_BITS = 0o222
+
 FileStat = list[int]
 """The mtime, size and mode of a file, used to detect changes."""
 
@@ -291,8 +293,9 @@ class MergedTree:
             if path.is_relative_to(brand_dir) or path == version_file:
                 continue
             # Even a chmod that changes nothing is an event that Pants' daemon must work through.
-            if (mode := path.stat().st_mode) & 0o222:
-                path.chmod(mode & ~0o222)
+            mode = path.stat().st_mode
+            if mode & _WRITE_BITS:
+                path.chmod(mode & ~_WRITE_BITS)
 
     def _ensure_base(self, base: str, local_source: Path) -> None:
         """Fetch a base commit into the merged tree, from the nearest place that has it.
@@ -354,9 +357,10 @@ def _copy(source: Path, target: Path) -> tuple[FileStat, FileStat]:
     temporary = target.with_name(f".{target.name}.{os.getpid()}")
     shutil.copy2(source, temporary, follow_symlinks=False)
     temporary.replace(target)
-    stats = _stat(source), _stat(target)
-    assert stats[0] and stats[1]
-    return stats[0], stats[1]
+    source_stat = _stat(source)
+    target_stat = _stat(target)
+    assert source_stat and target_stat
+    return source_stat, target_stat
 
 
 def _head(tree: WorkTree) -> str:

@@ -50,7 +50,7 @@ def create_product(
         shutil.copytree(brand, target, symlinks=True, dirs_exist_ok=True)
     else:
         create_at(target, name, title, domain, images)
-    for file, text in {
+    texts = {
         settings.FILE: str(Settings(name, sources, base)),
         VERSION: bases.git.read(base.commit, versions.FILE),
         # git must not convert any file, so that every clone builds from the same bytes. Cuts on two
@@ -60,16 +60,17 @@ def create_product(
         ".gitignore": "/dist\n/trust/private\n__pycache__/\n*~\n*.orig\n*.rej\n"
         ".*.sw?\n.#*\n\\#*#\n.DS_Store\n",
         LAUNCHER: _LAUNCHER_SCRIPT,
-    }.items():
+    }
+    for file, text in texts.items():
         (target / file).write_text(text, "utf-8")
     (target / LAUNCHER).chmod(0o755)
-    found = load_brand(target)
+    created = load_brand(target)
     product = WorkTree(target)
     product.init()
     if not sources:
         bases.store_in(base, product)
-    product.commit(f"Create {found.name}", *map(Path, product.files()))
-    return found
+    product.commit(f"Create {created.name}", *map(Path, product.files()))
+    return created
 
 
 _LAUNCHER_SCRIPT = """\

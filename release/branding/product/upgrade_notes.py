@@ -19,13 +19,18 @@ def between(bases: WorkTree, old: str, new: str) -> Iterator[str]:
         GitError: a commit is not in the repository.
     """
     known = _sections(bases, old)
-    # Bases up to 2027-01-04 have a page for each date instead, such as upgrade-2027-01-04.md.
-    pages = " ".join(bases.differing_paths(old, new))
-    last_date = max(re.findall(r"docs/migrate/upgrade-([\d-]+)\.md", pages), default="")
+    # Bases up to 2027-01-04 have a page for each date instead, such as upgrade-2027-01-04.md. The
+    # sections up to the newest such page that differs between the two commits are left out.
+    changed_paths = " ".join(bases.differing_paths(old, new))
+    last_page_date = max(
+        re.findall(r"docs/migrate/upgrade-([\d-]+)\.md", changed_paths), default=""
+    )
     for title, text in sorted(_sections(bases, new).items()):
-        if title not in known and title.split()[-1] > last_date:
-            yield text
-        elif title in known and (added := _added_lines(known[title], text)):
+        if title not in known:
+            date = title.split()[-1]  # A title looks like "## Base 2027-01-10".
+            if date > last_page_date:
+                yield text
+        elif added := _added_lines(known[title], text):
             yield "\n".join((f"{title}: new or changed since your base", "", *added))
 
 

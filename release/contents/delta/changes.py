@@ -82,15 +82,16 @@ def pair_files(old: Tree, new: Tree) -> Iterator[File]:
     differs only in its digits. Of several such paths, the one with the most equal numbers wins, so
     that `6.12.2/raid1.ko` is paired with `6.12.1/raid1.ko` and not with `6.12.1/raid456.ko`.
     """
-    same = {data: path for path, data in sorted(old.items())}
-    similar: dict[str, list[str]] = {}
+    path_by_data = {data: path for path, data in sorted(old.items())}
+    similar: dict[str, list[str]] = {}  # The old paths, by the path with "#" for each number.
     for path in sorted(old, reverse=True):
         similar.setdefault(_NUMBER.sub("#", path), []).append(path)
     for path, data in sorted(new.items()):
         if data:
-            named = path if path in old else _closest(path, similar)
-            base = named if old.get(named) == data else same.get(data, named)
-            yield File(path, data, base, old.get(base, b""), old.get(base, b""))
+            by_name = path if path in old else _closest(path, similar)
+            base = by_name if old.get(by_name) == data else path_by_data.get(data, by_name)
+            base_data = old.get(base, b"")
+            yield File(path, data, base, old=base_data, replaced=base_data)
 
 
 def _closest(path: str, similar: Mapping[str, list[str]]) -> str:
@@ -106,17 +107,24 @@ def prepare(files: Iterable[File], root: Path, work: Path) -> tuple[dict[str, Fi
     """Find the bytecode files that the Python of the old release at `root` reproduces exactly.
 
     Return those files and their sources by path, and the `sources` part of the delta.
+
+    A machine numbers these *prepared* files: source N is 2N, and its bytecode is 2N + 1. Each
+    returned file has that number as its patch base, so it is patched from its own new content.
     """
     pairs = _compilable(files) if bytecode.interpreter(root) else []
     texts = ((source.path, source.new) for source, _ in pairs)
     with bytecode.prepared(texts, root, work) as prepared:
-        pairs = [one for at, one in enumerate(pairs) if prepared.content(2 * at + 1) == one[1].new]
+        pairs = [
+            (source, code)
+            for index, (source, code) in enumerate(pairs)
+            if prepared.content(2 * index + 1) == code.new
+        ]
     part = Part()
     for source, _ in pairs:
         part.patch_of(range(len(source.new)), source.old, source.new, source.matches)
-    part.plan = {"sources": [[one.path, one.base, len(one.new)] for one, _ in pairs]}
+    part.plan = {"sources": [[source.path, source.base, len(source.new)] for source, _ in pairs]}
     numbered = enumerate(file for pair in pairs for file in pair)
-    return {one.path: replace(one, base=at, old=one.new) for at, one in numbered}, part
+    return {file.path: replace(file, base=number, old=file.new) for number, file in numbered}, part
 
 
 def _compilable(files: Iterable[File]) -> list[tuple[File, File]]:
@@ -128,9 +136,9 @@ def _compilable(files: Iterable[File]) -> list[tuple[File, File]]:
             source = by_path.get(f"{name[1]}/{name[2]}.py")
             if source and len(source.new) <= bytecode.MAX_SOURCE_SIZE:
                 pairs.append((source, code))
-    sizes = accumulate(len(source.new) for source, _ in pairs)
+    running_totals = accumulate(len(source.new) for source, _ in pairs)
     return [
         pair
-        for pair, size in zip(pairs, sizes, strict=True)
-        if size <= bytecode.MAX_TOTAL_SOURCE_SIZE
+        for pair, total in zip(pairs, running_totals, strict=True)
+        if total <= bytecode.MAX_TOTAL_SOURCE_SIZE
     ]

@@ -40,17 +40,22 @@ class Part:
         matches: Iterable[Match],
         code: Sequence[range] = (),
     ) -> None:
-        """Append a patch for the range `span` of `new`, given its matches and code ranges."""
+        """Append a patch for the range `span` of `new`, given its matches and code ranges.
+
+        A step seeks in `old`, copies `add` bytes from there, and then has the literal bytes up to
+        the next match. So a match's step is written only once the next match is known. The steps
+        give an approximation of `new`, which the corrections then make exact.
+        """
         first = span.start
-        last = span.stop
-        approximate = bytearray(new[first:last])
+        stop = span.stop
+        approximate = bytearray(new[first:stop])
         done = first
         old_at = first
         seek = 0
         add = 0
         for match in matches:
             start = max(match.start, first)
-            end = min(match.end, last)
+            end = min(match.end, stop)
             if start < end:
                 self._steps(seek, add, new, range(done, start), code)
                 seek = start + match.shift - old_at
@@ -58,20 +63,23 @@ class Part:
                 done = end
                 old_at = end + match.shift
                 approximate[start - first : end - first] = old[start + match.shift : old_at]
-        self._steps(seek, add, new, range(done, last), code)
-        for at in range(first, last, CHUNK_SIZE):
+        self._steps(seek, add, new, range(done, stop), code)
+        for chunk_start in range(first, stop, CHUNK_SIZE):
             self._correct(
-                approximate[at - first : at - first + CHUNK_SIZE],
-                new[at : min(at + CHUNK_SIZE, last)],
+                approximate[chunk_start - first : chunk_start - first + CHUNK_SIZE],
+                new[chunk_start : min(chunk_start + CHUNK_SIZE, stop)],
             )
 
-    def _steps(self, seek: int, add: int, new: bytes, fresh: range, code: Sequence[range]) -> None:
+    def _steps(
+        self, seek: int, add: int, new: bytes, literals: range, code: Sequence[range]
+    ) -> None:
         """Emit the steps for a copy followed by literals, one step per range of code or data."""
-        if add and not fresh:
+        if add and not literals:
             self._control(seek, add, 0)
-        for start, end, is_code in _split_code_and_data(fresh, code):
+        for start, end, is_code in _split_code_and_data(literals, code):
             if is_code:
                 stripped, addresses = x86.split(new[start:end], start)
+                # A negative length marks machine code.
                 self._control(seek, add, start - end, len(addresses))
                 self._streams["code"] += stripped
                 for kind, address in addresses:
@@ -85,28 +93,32 @@ class Part:
         self._streams["control"] += b"".join(map(_varint, values))
 
     def _correct(self, approximate: bytearray, new: bytes) -> None:
-        """Emit the corrections that turn an approximate chunk into the new chunk."""
+        """Emit the corrections that turn an approximate chunk into the new chunk.
+
+        A correction is a number that is added to a field of four bytes. If that sum overflows, the
+        carry goes into the next four bytes, so those need a correction too.
+        """
         size = len(new)
         end = 0
         carry = 0
-        both = int.from_bytes(approximate, "little") ^ int.from_bytes(new, "little")
-        xor = both.to_bytes(size, "little")
+        different_bits = int.from_bytes(approximate, "little") ^ int.from_bytes(new, "little")
+        xor = different_bits.to_bytes(size, "little")
         gaps = bytearray()
         while end < size:
-            found = _NONZERO.search(xor, end)
+            difference = _NONZERO.search(xor, end)
             if carry:
                 start = end
-            elif found:
-                start = found.start()
+            elif difference:
+                start = difference.start()
             else:
                 break
             start = min(start, end + MAX_GAP)
             gaps.append(start - end)
             end = start + FIELD
-            was = int.from_bytes(approximate[start:end], "little") + carry
-            change = (int.from_bytes(new[start:end], "little") - was + BIAS) & 0xFFFFFFFF
+            old_value = int.from_bytes(approximate[start:end], "little") + carry
+            change = (int.from_bytes(new[start:end], "little") - old_value + BIAS) & 0xFFFFFFFF
             self._streams["changes"] += change.to_bytes(FIELD, "little")
-            carry = (was + change - BIAS) >> 32
+            carry = (old_value + change - BIAS) >> 32
         self._streams["counts"] += _varint(len(gaps))
         self._streams["gaps"] += gaps
 
@@ -124,20 +136,20 @@ def encode_delta(header: Mapping[str, Any], parts: Mapping[str, Part]) -> bytes:
     return wire.PREAMBLE.pack(wire.MAGIC, wire.VERSION, len(text)) + text + b"".join(streams)
 
 
-def _split_code_and_data(fresh: range, code: Sequence[range]) -> Iterator[tuple[int, int, bool]]:
+def _split_code_and_data(literals: range, code: Sequence[range]) -> Iterator[tuple[int, int, bool]]:
     """Split a range of literals into (start, end, is machine code) ranges."""
-    at = fresh.start
+    at = literals.start
     for span in code:
         start = max(span.start, at)
-        end = min(span.stop, fresh.stop)
+        end = min(span.stop, literals.stop)
         if end - start >= _MIN_CODE_SIZE:
             if at < start:
                 yield at, start, False
             for at in range(start, end, MAX_CODE_SIZE):
                 yield at, min(at + MAX_CODE_SIZE, end), True
             at = end
-    if at < fresh.stop:
-        yield at, fresh.stop, False
+    if at < literals.stop:
+        yield at, literals.stop, False
 
 
 def _varint(value: int) -> bytes:

@@ -48,41 +48,39 @@ class FileCluster:
 
 def split_clusters(data: bytes, lz4: Lz4, options: ClusterOptions) -> Iterator[FileCluster]:
     """Yield the clusters of a file, in order."""
-    at = 0
-    while at < len(data):
-        input_end = min(
-            len(data), at + options.lookahead, (at // options.segment + 1) * options.segment
-        )
-        view = data[at:input_end]
+    start = 0
+    while start < len(data):
+        segment_end = (start // options.segment + 1) * options.segment
+        input_end = min(len(data), start + options.lookahead, segment_end)
+        window = data[start:input_end]
         capacity = options.cluster
-        taken, compressed = lz4.compress_to_fit(view, capacity, options.level)
-        last = at + taken == len(data)
-        length = _in_blocks(len(compressed))
-        if last and len(compressed) < min(taken, BLOCK):
-            cluster = FileCluster(at, input_end, input_end, capacity, compressed, tail=True)
-        elif input_end == len(data) and len(view) < BLOCK:
-            cluster = FileCluster(at, input_end, input_end, 0, view, tail=True)
-        elif length >= taken:  # incompressible: store whole blocks uncompressed
-            taken = taken // BLOCK * BLOCK or taken
-            cluster = FileCluster(at, at + taken, at + taken, 0, view[:taken])
+        consumed, compressed = lz4.compress_to_fit(window, capacity, options.level)
+        is_last = start + consumed == len(data)
+        stored_length = _in_blocks(len(compressed))
+        if is_last and len(compressed) < min(consumed, BLOCK):  # a compressed tail
+            cluster = FileCluster(start, input_end, input_end, capacity, compressed, tail=True)
+        elif input_end == len(data) and len(window) < BLOCK:  # an uncompressed tail
+            cluster = FileCluster(start, input_end, input_end, 0, window, tail=True)
+        elif stored_length >= consumed:  # incompressible: store whole blocks uncompressed
+            if consumed >= BLOCK:
+                consumed -= consumed % BLOCK
+            cluster = FileCluster(start, start + consumed, start + consumed, 0, window[:consumed])
         else:
-            if last and len(compressed) % BLOCK:
+            if is_last and len(compressed) % BLOCK:
                 # Drop the partial block if storing the remainder inline takes less space.
-                fewer, shorter = lz4.compress_to_fit(view, length - BLOCK, options.level)
-                if shorter and len(shorter) + taken - fewer < length:
-                    taken = fewer
+                less_consumed, shorter = lz4.compress_to_fit(
+                    window, stored_length - BLOCK, options.level
+                )
+                if shorter and len(shorter) + consumed - less_consumed < stored_length:
+                    consumed = less_consumed
                     compressed = shorter
-                    capacity = length - BLOCK
-            cluster = FileCluster(
-                at,
-                at + taken,
-                input_end,
-                capacity,
-                compressed.rjust(_in_blocks(len(compressed)), b"\0"),
-            )
+                    capacity = stored_length - BLOCK
+            padded = compressed.rjust(_in_blocks(len(compressed)), b"\0")
+            cluster = FileCluster(start, start + consumed, input_end, capacity, padded)
         yield cluster
-        at = cluster.end
+        start = cluster.end
 
 
 def _in_blocks(length: int) -> int:
+    """Round a number of bytes up to a multiple of the block size."""
     return length + -length % BLOCK

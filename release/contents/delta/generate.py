@@ -53,10 +53,10 @@ def generate_delta(
         GenerateError: a release is incomplete, or the delta does not reproduce the new release.
     """
     clusters = clusters or ClusterOptions()
-    before = _verity(old.uki)
-    after = _verity(new.uki)
+    old_verity = _verity(old.uki)
+    new_verity = _verity(new.uki)
     uki = new.uki.read_bytes()
-    slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
+    slots = _without_tree(old.slot, old_verity), _without_tree(new.slot, new_verity)
     all_files = list(changes.pair_files(changes.contents(old.root), changes.contents(new.root)))
     # From the part `sources`, a machine gets the new version of some Python files, and compiles
     # their bytecode. `prepared` lists both kinds of files. The part `files` must still place them
@@ -67,12 +67,12 @@ def generate_delta(
     kernel = _uki_part(old.uki.read_bytes(), uki, lz4)
     parts = {"uki": kernel, "sources": sources, "files": files, "rest": rest}
     header = {
-        "old": {"root_hash": before.root_hash},
+        "old": {"root_hash": old_verity.root_hash},
         "new": {
-            "root_hash": after.root_hash,
-            "salt": after.salt.hex(),
-            "blocks": after.blocks,
-            "start": after.start,
+            "root_hash": new_verity.root_hash,
+            "salt": new_verity.salt.hex(),
+            "blocks": new_verity.blocks,
+            "start": new_verity.start,
         },
         "uki": {"bytes": len(uki), "sha256": hashlib.sha256(uki).hexdigest()},
         "clusters": {"level": clusters.level},
@@ -205,7 +205,10 @@ def _kernel(image: bytes, lz4: Lz4) -> _Kernel | None:
 
 
 def _stream_at(image: bytes, start: int, lz4: Lz4) -> _Kernel | None:
-    """Read LZ4 blocks from `start`, up to the first one that is short or invalid."""
+    """Read LZ4 blocks from `start`, up to the first one that is short or invalid.
+
+    Each block begins with its compressed size, in four bytes.
+    """
     table: list[tuple[int, int]] = []
     pieces: list[bytes] = []
     at = start

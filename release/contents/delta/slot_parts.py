@@ -165,11 +165,10 @@ def _locate_clusters(
     taken: set[int] = set()
     for file, clusters in files.items():
         body = [(cluster, _blocks(cluster.stored)) for cluster in clusters if not cluster.tail]
+        file_blocks = (block for _, cluster_blocks in body for block in cluster_blocks)
         votes = Counter(
             number - index
-            for index, block in enumerate(
-                block for _, cluster_blocks in body for block in cluster_blocks
-            )
+            for index, block in enumerate(file_blocks)
             if len(places.get(block, ())) <= _MAX_OCCURRENCES
             for number in places.get(block, ())
             if number >= index and number not in taken
@@ -177,15 +176,15 @@ def _locate_clusters(
         # Without a vote, start past the slot's end, where no cluster can match.
         number = min(votes, key=lambda start: (-votes[start], start), default=len(blocks))
         for cluster, cluster_blocks in body:
-            found = _LocatedCluster(number * BLOCK, file, cluster)
+            located = _LocatedCluster(number * BLOCK, file, cluster)
             in_slot = b"".join(blocks[number : number + len(cluster_blocks)])
             if (
                 in_slot.startswith(cluster.stored)
-                and taken.isdisjoint(_blocks_of(found))
+                and taken.isdisjoint(_blocks_of(located))
                 and not old_blocks.issuperset(cluster_blocks)
             ):
-                taken.update(_blocks_of(found))
-                yield found
+                taken.update(_blocks_of(located))
+                yield located
             number += len(cluster_blocks)
 
 
@@ -249,9 +248,9 @@ def _continues(group: Sequence[_LocatedCluster], located: _LocatedCluster) -> bo
     )
 
 
-def _cluster(found: _LocatedCluster, lz4: Lz4, level: int) -> Cluster:
+def _cluster(located: _LocatedCluster, lz4: Lz4, level: int) -> Cluster:
     """Describe a cluster for the plan, with the shortest lookahead that reproduces it."""
-    cluster = found.cluster
+    cluster = located.cluster
     full = Cluster(
         input_size=cluster.end - cluster.start,
         lookahead=cluster.input_end - cluster.end,
@@ -266,7 +265,7 @@ def _cluster(found: _LocatedCluster, lz4: Lz4, level: int) -> Cluster:
     same = (
         candidate
         for candidate in shorter
-        if candidate.stored(found.file.new, cluster.start, lz4, level) == cluster.stored
+        if candidate.stored(located.file.new, cluster.start, lz4, level) == cluster.stored
     )
     return next(same, full)
 
@@ -275,18 +274,18 @@ def _sources(
     old: Sequence[bytes], new: Sequence[bytes], recompressed: set[int]
 ) -> list[int | None]:
     """Map each new block to an identical old block or None, preferring consecutive blocks."""
-    places = {block: number for number, block in reversed(list(enumerate(old)))}
-    found: list[int | None] = []
-    last: int | None = None
+    first_places = {block: number for number, block in reversed(list(enumerate(old)))}
+    sources: list[int | None] = []
+    source: int | None = None
     for number, block in enumerate(new):
         if number in recompressed:
-            last = None
-        elif last is not None and old[last + 1 : last + 2] == [block]:
-            last += 1
+            source = None
+        elif source is not None and old[source + 1 : source + 2] == [block]:
+            source += 1
         else:
-            last = places.get(block)
-        found.append(last)
-    return found
+            source = first_places.get(block)
+        sources.append(source)
+    return sources
 
 
 def _steps(sources: Iterable[int | None]) -> list[int]:
@@ -325,13 +324,17 @@ def _blocks(data: bytes) -> list[bytes]:
     return [data[offset : offset + BLOCK] for offset in range(0, len(data), BLOCK)]
 
 
-def _blocks_of(found: _LocatedCluster) -> range:
-    return range(found.offset // BLOCK, -(-(found.offset + len(found.cluster.stored)) // BLOCK))
+def _blocks_of(located: _LocatedCluster) -> range:
+    end = located.offset + len(located.cluster.stored)
+    return range(located.offset // BLOCK, (end + BLOCK - 1) // BLOCK)
 
 
 def _ranges(numbers: Iterable[int]) -> list[range]:
-    found: list[range] = []
+    """Join consecutive numbers into ranges."""
+    ranges: list[range] = []
     for number in numbers:
-        start = found.pop().start if found and found[-1].stop == number else number
-        found.append(range(start, number + 1))
-    return found
+        if ranges and ranges[-1].stop == number:
+            ranges[-1] = range(ranges[-1].start, number + 1)
+        else:
+            ranges.append(range(number, number + 1))
+    return ranges

@@ -21,8 +21,10 @@ from tools.debian.package_list import PackageSet
 FILE = module_settings.DIRECTORY / "packages.lock"
 BASE_SET = "dkms"
 
-_TOOLS, _SHIPPED = "module-tools", "modules"
-"""The set of all packages in the lock, and that of the DKMS packages, whose code is shipped."""
+_TOOLS = "module-tools"
+"""The set of all packages in the lock."""
+_SHIPPED = "modules"
+"""The set of the DKMS packages, whose code is shipped."""
 _EMPTY = Lock(0, (), (), {})
 
 
@@ -68,13 +70,15 @@ def update(
             path.with_name(name).unlink(missing_ok=True)
         return _EMPTY, []
     catalogue = commands.open_catalogue(root, store).offering(_names(brand))
-    before = load(brand)
-    after = resolve(root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue))
-    if replace(after, suites=before.suites, epoch=before.epoch) == before:
-        after = before  # only the mirror's date has changed
+    old_lock = load(brand)
+    new_lock = resolve(
+        root, brand, locks.load(commands.lock_path(root)), catalogue, held(catalogue)
+    )
+    if replace(new_lock, suites=old_lock.suites, epoch=old_lock.epoch) == old_lock:
+        new_lock = old_lock  # only the mirror's date has changed
     path.parent.mkdir(exist_ok=True)
-    path.write_text(locks.dump(after), "utf-8")
-    return after, source_lock.update(path.parent, after.packages, catalogue).lines()
+    path.write_text(locks.dump(new_lock), "utf-8")
+    return new_lock, source_lock.update(path.parent, new_lock.packages, catalogue).lines()
 
 
 def resolve(
@@ -87,13 +91,13 @@ def resolve(
     """
     listed = package_list.load(commands.package_list_path(root))
     names = _names(brand)
-    (tools,) = (each for each in listed.sets if each.name == BASE_SET)
-    own = PackageSet(_TOOLS, names, tuple(sorted({*tools.omit} - {*names})), BASE_SET)
-    fixed = {each.name: each for each in base.subset(BASE_SET)}
-    kept = {**{each.name: each for each in held}, **fixed}
+    (base_set,) = (package_set for package_set in listed.sets if package_set.name == BASE_SET)
+    module_set = PackageSet(_TOOLS, names, tuple(sorted({*base_set.omit} - {*names})), BASE_SET)
+    of_base = {package.name: package for package in base.subset(BASE_SET)}
+    kept = {**{package.name: package for package in held}, **of_base}
     try:
         resolved = commands.resolve_lock(
-            replace(listed, sets=(tools, own)), catalogue.offering(names), kept.values()
+            replace(listed, sets=(base_set, module_set)), catalogue.offering(names), kept.values()
         )
     except ResolveError as error:
         raise ModulePackagesError(
@@ -102,9 +106,9 @@ def resolve(
         ) from error
     shipped = module_settings.debian_packages(brand.kernel_modules)
     packages = tuple(
-        replace(each, sets=(_TOOLS, _SHIPPED) if each.name in shipped else (_TOOLS,))
-        for each in resolved.packages
-        if each.name in names or each.name not in fixed
+        replace(package, sets=(_TOOLS, _SHIPPED) if package.name in shipped else (_TOOLS,))
+        for package in resolved.packages
+        if package.name in names or package.name not in of_base
     )
     return Lock(base.epoch, resolved.suites, packages, _digests(brand)).with_set_dates(load(brand))
 

@@ -41,38 +41,44 @@ def inconsistencies(brand: Brand) -> Iterator[str]:
         else:
             yield from _outside_of_git(brand.directory, path)
     # A brand without modules may use this directory for something else, such as its Containerfile.
-    patterns = (
-        "*.deb",
-        "*/dkms.conf",
-        "*/Kbuild",
-        *(["*/Makefile"] if brand.kernel_modules else []),
-    )
+    patterns = ["*.deb", "*/dkms.conf", "*/Kbuild"]
+    if brand.kernel_modules:
+        patterns.append("*/Makefile")
     folder = brand.directory / module_settings.DIRECTORY
-    found = (path.relative_to(folder).parts[0] for each in patterns for path in folder.glob(each))
-    for path in sorted({module_settings.DIRECTORY / name for name in found} - listed.keys()):
+    present = (
+        path.relative_to(folder).parts[0] for pattern in patterns for path in folder.glob(pattern)
+    )
+    for path in sorted({module_settings.DIRECTORY / name for name in present} - listed.keys()):
         yield f"{path} exists, but brand.toml has no [[{module_settings.TABLE}]] for it"
 
 
-def _outside_of_git(top: Path, driver: Path) -> Iterator[str]:
+def _outside_of_git(brand_dir: Path, driver: Path) -> Iterator[str]:
     """Report sources that the build reads but a commit lacks, so nobody else could build them."""
     try:
-        known = {top / name for name in WorkTree(top).files()}
+        in_git = {brand_dir / name for name in WorkTree(brand_dir).files()}
     except GitError:
         return  # There are no commits to compare with.
-    if top / "brand.toml" not in known or (top / driver).resolve() != top.resolve() / driver:
+    if (
+        brand_dir / "brand.toml" not in in_git
+        or (brand_dir / driver).resolve() != brand_dir.resolve() / driver
+    ):
         return  # The brand is in no commit, or a symlink leads out of its directory.
-    paths = sorted([top / driver, *(top / driver).rglob("*")])
+    paths = sorted([brand_dir / driver, *(brand_dir / driver).rglob("*")])
     folders = [path for path in paths if path.is_dir() and not path.is_symlink()]
-    if nested := [path.relative_to(top) for path in folders if path in known]:
+    if nested := [path.relative_to(brand_dir) for path in folders if path in in_git]:
         yield (
             f"{nested[0]} is a git repository of its own, so a release would lack its sources: "
             "run git rm --cached on it, remove its .git, and add its files"
         )
-    elif ignored := [
-        path.relative_to(top)
+        return
+    ignored = [
+        path.relative_to(brand_dir)
         for path in paths
-        if path.is_file() and path not in known and _is_input(path.relative_to(top), top)
-    ]:
+        if path.is_file()
+        and path not in in_git
+        and _is_input(path.relative_to(brand_dir), brand_dir)
+    ]
+    if ignored:
         more = f" and {len(ignored) - 1} more" if len(ignored) > 1 else ""
         yield (
             f"git ignores {ignored[0]}{more}, which the build reads: "
@@ -80,10 +86,10 @@ def _outside_of_git(top: Path, driver: Path) -> Iterator[str]:
         )
 
 
-def _is_input(path: Path, top: Path) -> bool:
+def _is_input(path: Path, brand_dir: Path) -> bool:
     """Return False for hidden files, and for what a build by hand or an editor leaves behind."""
     return not (
         any(part.startswith(".") or part == "__pycache__" for part in path.parts)
         or any(map(path.match, (*sources.LEFTOVERS, "Module.symvers")))
-        or (top / path).with_name(f".{path.name}.cmd").exists()  # Kbuild made it.
+        or (brand_dir / path).with_name(f".{path.name}.cmd").exists()  # Kbuild made it.
     )

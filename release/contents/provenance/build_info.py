@@ -82,13 +82,9 @@ def _other_locks(root: Path, brand: Brand) -> list[Path]:
     """Return the package locks of further architectures, and those in the brand's directory."""
     names = [architectures.named(name).debian for name in brand.architectures]
     directory = BRANDS / brand.directory.name
-    own = [
-        *(
-            lock.for_architecture(directory / _PACKAGES.name, name)
-            for name in (lock.NATIVE, *names)
-        ),
-        directory / modules.DIRECTORY / _PACKAGES.name,
-    ]
+    brand_lock = directory / _PACKAGES.name
+    own = [lock.for_architecture(brand_lock, name) for name in (lock.NATIVE, *names)]
+    own.append(directory / modules.DIRECTORY / _PACKAGES.name)
     return [
         *(lock.for_architecture(_PACKAGES, name) for name in names),
         *(path for path in own if (root / path).is_file()),
@@ -106,7 +102,8 @@ def _locks(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
 def _packages(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
     """Yield the packages of the base's lock and of the `others`, once each."""
     locks = (lock.load(root / path) for path in (_PACKAGES, *others))
-    for package in {each.sha256: each for found in locks for each in found.packages}.values():
+    by_digest = {package.sha256: package for loaded in locks for package in loaded.packages}
+    for package in by_digest.values():
         uri = f"pkg:deb/debian/{quote(package.name)}@{quote(package.version, safe='')}"
         yield Dependency(f"{uri}?arch={package.arch}", {"sha256": package.sha256})
 

@@ -32,8 +32,9 @@ def pack(
     dist_info = f"{project}-{version}.dist-info"
     pure = str(tag.endswith("-none-any")).lower()
     wheel_file = f"Wheel-Version: 1.0\nGenerator: strake\nRoot-Is-Purelib: {pure}\n"
+    # The tag cp313.cp315-none-any stands for two: cp313-none-any and cp315-none-any.
     tags = product(*(part.split(".") for part in tag.split("-")))
-    wheel_file += "".join(f"Tag: {'-'.join(one)}\n" for one in tags)
+    wheel_file += "".join(f"Tag: {'-'.join(parts)}\n" for parts in tags)
     metadata_files = {
         name: text.encode() for name, text in {**metadata, "WHEEL": wheel_file}.items()
     }

@@ -41,7 +41,8 @@ def requirements(root: Path, imported: Iterable[str]) -> tuple[str, ...]:
     """
     pins = dict(_PIN.findall((root / LOCK).read_text()))
     found = []
-    for package in {name for each in imported for name in (each, *_LOADED_BY.get(each, ()))}:
+    needed = {name for direct in imported for name in (direct, *_LOADED_BY.get(direct, ()))}
+    for package in needed:
         name = _DISTRIBUTIONS.get(package, package)
         if name not in pins:
             raise WheelError(

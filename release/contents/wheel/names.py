@@ -33,9 +33,9 @@ _MODULE_IN_STRING = re.compile(rf"(?<![\w./-])(?:{_TOP})(?:(?:\.\w+)+|(?=\.\{{))
 
 def installed_name(module: str) -> str:
     """Return the installed name of a module. Third-party names are returned unchanged."""
-    for inside, outside in MOVED.items():
-        if f"{module}.".startswith(f"{inside}."):
-            return outside + module[len(inside) :]
+    for old_name, new_name in MOVED.items():
+        if f"{module}.".startswith(f"{old_name}."):
+            return new_name + module[len(old_name) :]
     return f"strake._{module}" if module.partition(".")[0] in TOP else module
 
 
@@ -55,29 +55,31 @@ def renamed(source: str, is_module: Callable[[str], bool], where: str) -> str:
     except SyntaxError as error:
         raise WheelError(f"{where}:{error.lineno}: {error.msg}") from error
 
-    def in_text(found: re.Match[str]) -> str:
-        name = found[0]
-        known = "." not in name or is_module(".".join(name.split(".")[:2]))
-        return installed_name(name) if known else name
+    def in_text(match: re.Match[str]) -> str:
+        name = match[0]
+        if "." not in name:  # A top-level package, before an f-string field.
+            return installed_name(name)
+        subpackage = ".".join(name.split(".")[:2])
+        return installed_name(name) if is_module(subpackage) else name
 
-    data = source.encode()
-    starts = [0]
+    data = source.encode()  # The columns of `ast` count bytes of UTF-8.
+    line_offsets = [0]
     for line in data.splitlines(keepends=True):
-        starts.append(starts[-1] + len(line))
-    done = 0
+        line_offsets.append(line_offsets[-1] + len(line))
+    copied_to = 0
     parts = []
     for node in sorted(_rewritable_nodes(tree), key=lambda node: (node.lineno, node.col_offset)):
-        begin = starts[node.lineno - 1] + node.col_offset
+        begin = line_offsets[node.lineno - 1] + node.col_offset
         assert node.end_lineno is not None and node.end_col_offset is not None
-        end = starts[node.end_lineno - 1] + node.end_col_offset
+        end = line_offsets[node.end_lineno - 1] + node.end_col_offset
         text = data[begin:end].decode()
         if isinstance(node, ast.Import | ast.ImportFrom):
             text = _renamed_import(node, text, where)
         else:
             text = _MODULE_IN_STRING.sub(in_text, text).replace("./strake", "strake")
-        parts += [data[done:begin], text.encode()]
-        done = end
-    return b"".join([*parts, data[done:]]).decode()
+        parts += [data[copied_to:begin], text.encode()]
+        copied_to = end
+    return b"".join([*parts, data[copied_to:]]).decode()
 
 
 _RewritableNode = ast.Import | ast.ImportFrom | ast.Constant | ast.JoinedStr
