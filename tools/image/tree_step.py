@@ -117,14 +117,14 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         changes = step.inputs["changes"]
-        own = config.parse(
+        flavor_rules = config.parse(
             textfile.read(changes / "tree.toml"), "os/metal/tree.toml", debian, architecture
         )
-        stale += apply.apply_tree_config(tree, own, base.tree())
+        stale += apply.apply_tree_config(tree, flavor_rules, base.tree())
         overlay = from_directory(changes / "overlay", "overlay")
         apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
-        modes = {**rules.modes, **own.modes}
-        dangling = (*rules.dangling, *own.dangling)
+        modes = {**rules.modes, **flavor_rules.modes}
+        dangling = (*rules.dangling, *flavor_rules.dangling)
         rules = replace(rules, modes=modes, dangling=dangling)
     # The brand and the services.
     removals.remove(tree, removed_packages(brand), brand.removed.parts)
@@ -136,7 +136,8 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     _add_compiled(tree, step)
     _add_notices(tree, step, brand)
     _add_images(tree, step, brand)
-    layer = additions.Layer(path) if (path := step.inputs.get("containerfile")) else None
+    containerfile = step.inputs.get("containerfile")
+    layer = additions.Layer(containerfile) if containerfile else None
     if layer:
         layer.apply(tree, (*PYTHON_ROOTS, PAYLOAD))
         policy = layer.narrowed(policy)
@@ -148,12 +149,7 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     if packages or state:
         apply.overlay(tree, list(state_files.nodes(state.values(), tree, installed.SCRIPTS)))
     if packages:
-        # install.lock records the privileged files of the brand's packages, and the IDs of their
-        # users and groups.
-        ids = install_lock.load(brand.directory / install_lock.FILE)
-        installed.require_allowed(packages, ids)
-        known = sysusers.defined(_sysusers_files(tree), rules.ids)
-        apply.overlay(tree, [installed.accounts(packages.report, ids, known)])
+        _apply_install_lock(tree, brand, packages, rules)
     if brand.id == DEFAULT_BRAND:  # Another brand may have removed the file.
         absent = (path for path in rules.modes if path not in tree)
         stale += (f"tree.toml: [[mode]] /{path} matches no file" for path in absent)
@@ -167,18 +163,19 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     _clear_setid_bits(tree, policy)
     apply.overlay(tree, list(etc_snapshot.nodes(tree, step.build / "etc.tar", step.epoch)))
     if not step.params.get("unchecked"):
-        _check(
-            tree, step, policy, rules, brand, packages.report if packages else installed.Report()
-        )
+        report = packages.report if packages else installed.Report()
+        _check(tree, step, policy, rules, brand, report)
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
     # The paths from which the build derives other files: the brand's tmpfiles.d files that set
     # owners, modes or links, and whatever the scripts of its packages read.
-    read = [
+    read_paths = [
         *overlay_rules.of(node for node in tree.values() if node.origin == "brand"),
         *(packages.report.read if packages else ()),
     ]
-    excerpt.write(tree, packaged, packages.nodes if packages else {}, step.out, step.epoch, read)
+    excerpt.write(
+        tree, packaged, packages.nodes if packages else {}, step.out, step.epoch, read_paths
+    )
 
 
 def _check(
@@ -230,7 +227,7 @@ def _add_brand(
     own = overlays.through_links(own, tree)
     if packages:
         own = [installed.with_access(node, packages) for node in own]
-    rules = [rule for found in overlay_rules.of(own).values() for rule in found]
+    rules = [rule for file_rules in overlay_rules.of(own).values() for rule in file_rules]
     own = [overlay_rules.with_access(node, rules) for node in own]
     apply.overlay(tree, [node for node in own if not state_files.on_state(node.path)])
     apply.overlay(tree, list(overlay_rules.links(rules, tree)))
@@ -245,9 +242,11 @@ def _add_brand(
 
 def _list_brand_services(tree: dict[str, Node], origins: tuple[str, ...]) -> None:
     """Name the services that the brand adds. A support bundle has their logs."""
-    pattern = re.compile(r"(?:etc|usr/lib)/systemd/system/([^/]+\.service)")
-    own = (pattern.fullmatch(path) for path, node in tree.items() if node.origin in origins)
-    if text := "".join(sorted({f"{found[1]}\n" for found in own if found})):
+    pattern = re.compile(r"(?:etc|usr/lib)/systemd/system/(?P<unit>[^/]+\.service)")
+    matches = (pattern.fullmatch(path) for path, node in tree.items() if node.origin in origins)
+    lines = {f"{match['unit']}\n" for match in matches if match}
+    if lines:
+        text = "".join(sorted(lines))
         apply.overlay(tree, [file("usr/lib/strake/brand-services", text.encode(), "brand.toml")])
 
 
@@ -276,15 +275,17 @@ def _add_notices(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     text = _OWN_NOTICE
     if brand.licence:
         text += f"The files that {brand.vendor} added are licensed under {brand.licence}.\n"
-    found = [Notice(brand.id, "", text)]
+    notices = [Notice(brand.id, "", text)]
     if "payload" in step.inputs:
-        found += payload_step.wheel_notices(step.inputs["payload"])
+        notices += payload_step.wheel_notices(step.inputs["payload"])
     if (runtime := f"{COMPILED}/LICENSE.mypyc") in tree:
-        found.append(Notice("mypyc", "", content(tree, runtime).decode()))
+        notices.append(Notice("mypyc", "", content(tree, runtime).decode()))
     locked = for_architecture(brand.directory / licences.LOCKED, flavor.architecture(step).debian)
     if locked.exists():
-        found += licences.completed((*licences.in_tree(tree), *installed.notices_in(tree)), locked)
-    apply.overlay(tree, [licences.archive("system", found)])
+        notices += licences.completed(
+            (*licences.in_tree(tree), *installed.notices_in(tree)), locked
+        )
+    apply.overlay(tree, [licences.archive("system", notices)])
 
 
 def _add_policy(tree: dict[str, Node], step: guest.Step) -> None:
@@ -301,6 +302,16 @@ def _sysusers_files(tree: Mapping[str, Node]) -> dict[str, str]:
         for path in tree
         if path.startswith(_SYSUSERS) and path.endswith(".conf")
     }
+
+
+def _apply_install_lock(
+    tree: dict[str, Node], brand: Brand, packages: installed.Installed, rules: config.TreeConfig
+) -> None:
+    """Check the packages' privileged files against the lock, and give their accounts its IDs."""
+    lock = install_lock.load(brand.directory / install_lock.FILE)
+    installed.require_allowed(packages, lock)
+    known = sysusers.defined(_sysusers_files(tree), rules.ids)
+    apply.overlay(tree, [installed.accounts(packages.report, lock, known)])
 
 
 def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:

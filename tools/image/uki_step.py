@@ -64,39 +64,39 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     if brand.slot_mib != DEFAULT_SLOT_MIB:  # for coreos-install, which partitions the disk
         arguments += (f"strake.slot={brand.slot_mib}",)
     arguments += (*brand.kernel_arguments, *more_arguments)
-    line = cmdline.fill(arguments, slot, str(version), brand.hostname)
+    command_line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
     if is_x86:
-        release = kernel_release(kernel.read_bytes())
+        uname = kernel_release(kernel.read_bytes())
     else:
-        release = json.loads(kernel.with_name("kernel.json").read_text())["version"]
+        uname = json.loads(kernel.with_name("kernel.json").read_text())["version"]
     unsigned = step.build / "plain.efi"
-    guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {release}")
+    guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {uname}")
     signing = loaders.Signing.of(brand)
     files = loaders.collect(step.debs, architecture, brand, signing)
     stub = step.build / "plain.stub"
     stub.write_bytes(loaders.stub(step.debs, architecture))
     with ThreadPoolExecutor() as pool:
-        compressed = pool.submit(files.pack)
+        packed_files = pool.submit(files.pack)
         if is_x86:
             stub = _stub_with_bios_section(stub, step.build)
     os_release = loader_release(brand, version)
-    own_sections = {boot_files.SECTION: compressed.result()}
+    own_sections = {boot_files.SECTION: packed_files.result()}
     if brand.boot_logo:
         own_sections[".splash"] = splash.checked(brand.boot_logo.read_bytes())
 
     def build_uki(sections: Mapping[str, bytes]) -> None:
-        ukify(stub, kernel, line, os_release, release, unsigned, {**own_sections, **sections})
+        ukify(stub, kernel, command_line, os_release, uname, unsigned, {**own_sections, **sections})
 
-    key = authenticode.public_key(signing.certificate)
+    public_key = authenticode.public_key(signing.certificate)
     # This maps a name to the data that lacks a signature. It is `signing`'s own dictionary, so it
     # also gains an entry if signing the UKI fails below.
     missing = signing.missing
-    if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
+    if (policy := add_policy(build_uki, unsigned, public_key, signing.signer)) is not None:
         missing[POLICY] = policy.hex()
     uki = unsigned.read_bytes()
     if is_x86:  # The map can be filled in this late, because the TPM policy does not cover it.
-        uki = bios.with_map(uki, line)
+        uki = bios.with_map(uki, command_line)
     # The UKI contains the other signatures, such as the boot loader's and the policy's. So it can
     # be signed only when none of them is missing.
     if not missing:
@@ -108,8 +108,8 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
         "version": 1,
         "release": str(version),
         "name": f"{brand.id}_{version}",
-        "kernel": release,
-        "cmdline": line,
+        "kernel": uname,
+        "cmdline": command_line,
         "root_hash": slot["root_hash"],
         "test_key": brand.keys.test,
         "sha256": {name: hashlib.sha256(data).hexdigest() for name, data in signed.items()},

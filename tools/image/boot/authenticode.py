@@ -32,8 +32,18 @@ _RSA = "1.2.840.113549.1.1.1"
 _SHA256 = "2.16.840.1.101.3.4.2.1"
 _INDIRECT_DATA = "1.3.6.1.4.1.311.2.1.4"
 _PE_IMAGE_DATA = "1.3.6.1.4.1.311.2.1.15"
-_SEQUENCE, _SET, _OCTETS, _OID, _INTEGER, _NULL, _BITS = 0x30, 0x31, 0x04, 0x06, 0x02, 0x05, 0x03
-"""DER tags. In the code below, 0x80 and 0xA0 are ASN.1's context tag [0], and 0xA2 is [2]."""
+
+# DER tags. The last three are ASN.1's context tags [0] and [2].
+_INTEGER = 0x02
+_BITS = 0x03
+_OCTETS = 0x04
+_NULL = 0x05
+_OID = 0x06
+_SEQUENCE = 0x30
+_SET = 0x31
+_CONTEXT_0_PRIMITIVE = 0x80
+_CONTEXT_0 = 0xA0
+_CONTEXT_2 = 0xA2
 
 
 def sign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
@@ -56,7 +66,8 @@ def countersign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
     signature = _signed_data(pe_digest(image), certificate, sign)
     signature += bytes(-len(signature) % 8)
     # The header of a WIN_CERTIFICATE: its length, revision 2.0, and the type PKCS#7 SignedData.
-    result = bytearray(image + struct.pack("<IHH", 8 + len(signature), 0x0200, 0x0002) + signature)
+    header = struct.pack("<IHH", 8 + len(signature), 0x0200, 0x0002)
+    result = bytearray(image + header + signature)
     offsets = _offsets(image)
     # Point the PE header's directory entry at the table of signatures. An unsigned file has no
     # table yet (the offset is 0), so its table begins with the new signature.
@@ -133,7 +144,11 @@ def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:
         _SEQUENCE,
         _oid(_PE_IMAGE_DATA),
         # SpcPeImageData with no flags and an empty file name, as other signers write it.
-        _der(_SEQUENCE, _der(_BITS, b"\0"), _der(0xA0, _der(0xA2, _der(0x80)))),
+        _der(
+            _SEQUENCE,
+            _der(_BITS, b"\0"),
+            _der(_CONTEXT_0, _der(_CONTEXT_2, _der(_CONTEXT_0_PRIMITIVE))),
+        ),
     )
     content = image_data + _der(_SEQUENCE, algorithm, _der(_OCTETS, digest))
     attributes = b"".join(
@@ -144,9 +159,11 @@ def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:
             )
         )
     )
-    info = _der(_SEQUENCE, _oid(_INDIRECT_DATA), _der(0xA0, _der(_SEQUENCE, content)))
-    envelope = _envelope(info, certificate, _der(0xA0, attributes), sign(_der(_SET, attributes)))
-    return _der(_SEQUENCE, _oid(_SIGNED_DATA), _der(0xA0, envelope))
+    info = _der(_SEQUENCE, _oid(_INDIRECT_DATA), _der(_CONTEXT_0, _der(_SEQUENCE, content)))
+    # PKCS#7 signs the attributes as a SET, but stores them under the tag [0].
+    signature = sign(_der(_SET, attributes))
+    envelope = _envelope(info, certificate, _der(_CONTEXT_0, attributes), signature)
+    return _der(_SEQUENCE, _oid(_SIGNED_DATA), _der(_CONTEXT_0, envelope))
 
 
 def _envelope(content_info: bytes, certificate: bytes, attributes: bytes, value: bytes) -> bytes:
@@ -156,9 +173,10 @@ def _envelope(content_info: bytes, certificate: bytes, attributes: bytes, value:
         serial, _, issuer, *_ = certificate_fields(certificate)
     except ValueError as error:
         raise ImageError("cannot parse the certificate") from error
+    version = _der(_INTEGER, b"\1")
     signer = _der(
         _SEQUENCE,
-        _der(_INTEGER, b"\1"),
+        version,
         _der(_SEQUENCE, _der(_SEQUENCE, issuer), _der(_INTEGER, serial)),
         algorithm,
         attributes,
@@ -167,10 +185,10 @@ def _envelope(content_info: bytes, certificate: bytes, attributes: bytes, value:
     )
     return _der(
         _SEQUENCE,
-        _der(_INTEGER, b"\1"),
+        version,
         _der(_SET, algorithm),
         content_info,
-        _der(0xA0, certificate),
+        _der(_CONTEXT_0, certificate),
         _der(_SET, signer),
     )
 

@@ -30,8 +30,12 @@ BOOT_CODE_BYTES = 440
 CORE_SECTOR = 64
 END_SECTOR = 2048
 
-_KERNEL_SECTOR_AT, _DRIVE_CHECK_AT, _BLOCK_LIST_AT = 0x5C, 0x66, SECTOR - 12
-"""Offsets in GRUB's boot.img and diskboot.img (include/grub/i386/pc/boot.h)."""
+# Offsets in GRUB's boot.img, and in diskboot.img, the core's first sector. They are from
+# include/grub/i386/pc/boot.h.
+_KERNEL_SECTOR_AT = 0x5C
+_DRIVE_CHECK_AT = 0x66
+_BLOCK_LIST_AT = SECTOR - 12
+_TWO_NOPS = b"\x90\x90"
 
 
 def environment_block(variables: Mapping[str, str]) -> bytes:
@@ -60,7 +64,7 @@ def with_map(uki: bytes, command_line: str) -> bytes:
 
 
 def block_list(section: pe.Section) -> str:
-    """Return the sectors of a UKI's section, in GRUB's notation."""
+    """Return the sectors of a UKI's section, in GRUB's notation `FIRST+COUNT`."""
     return f"{section.offset // SECTOR}+{-(-section.size // SECTOR)}"
 
 
@@ -72,12 +76,15 @@ def loader_image(boot_sector: bytes, core: bytes) -> bytes:
     Raises:
         ImageError: GRUB does not fit before the first partition.
     """
-    start = bytearray(boot_sector[:BOOT_CODE_BYTES])
-    rest = bytearray(core)
-    struct.pack_into("<Q", start, _KERNEL_SECTOR_AT, CORE_SECTOR)
-    start[_DRIVE_CHECK_AT : _DRIVE_CHECK_AT + 2] = b"\x90\x90"  # for a BIOS that passes a floppy
-    struct.pack_into("<Q", rest, _BLOCK_LIST_AT, CORE_SECTOR + 1)
-    image = bytes(start).ljust(CORE_SECTOR * SECTOR, b"\0") + rest + bytes(-len(rest) % SECTOR)
+    boot_code = bytearray(boot_sector[:BOOT_CODE_BYTES])
+    patched_core = bytearray(core)
+    # The boot code loads the first sector of the core, and that sector loads the others.
+    struct.pack_into("<Q", boot_code, _KERNEL_SECTOR_AT, CORE_SECTOR)
+    # This enables GRUB's workaround for a BIOS that reports a floppy as the boot drive.
+    boot_code[_DRIVE_CHECK_AT : _DRIVE_CHECK_AT + len(_TWO_NOPS)] = _TWO_NOPS
+    struct.pack_into("<Q", patched_core, _BLOCK_LIST_AT, CORE_SECTOR + 1)
+    padding = bytes(-len(patched_core) % SECTOR)
+    image = bytes(boot_code).ljust(CORE_SECTOR * SECTOR, b"\0") + patched_core + padding
     if len(image) > END_SECTOR * SECTOR:
         raise ImageError(f"GRUB has {len(core)} bytes, too many for the space before the ESP")
     return image

@@ -6,6 +6,7 @@ import stat
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+_MAGIC = b"070701"
 _TRAILER = "TRAILER!!!"
 
 
@@ -33,8 +34,18 @@ def encode(members: list[Member]) -> Iterator[bytes]:
 def _entry(inode: int, member: Member) -> bytes:
     name = member.path.encode() + b"\0"
     links = 2 if stat.S_ISDIR(member.mode) else 1
-    fields = (inode, member.mode, 0, 0, links, 0, len(member.data), 0, 0, 0, 0, len(name), 0)
-    header = b"070701" + b"".join(b"%08X" % value for value in fields) + name
+    fields = (
+        inode,
+        member.mode,
+        *(0, 0),  # UID and GID
+        links,
+        0,  # mtime
+        len(member.data),
+        *(0, 0, 0, 0),  # two pairs of major and minor device numbers
+        len(name),
+        0,  # checksum
+    )
+    header = _MAGIC + b"".join(b"%08X" % value for value in fields) + name
     return _padded(header) + _padded(member.data)
 
 

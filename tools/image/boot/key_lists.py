@@ -25,6 +25,10 @@ VENDORS = {"PK": firmware.GLOBAL, "KEK": firmware.GLOBAL, "db": firmware.DATABAS
 _MICROSOFT = Path(__file__).with_name("microsoft")
 _MICROSOFT_OWNER = UUID("77fa9abd-0359-4d32-bd60-28f4e78f784b")
 _PKCS7 = UUID("4aafd29d-68df-49ee-8aa9-347d375665a7")
+_HEADER = struct.Struct("<IHH16s")
+"""The header of a WIN_CERTIFICATE_UEFI_GUID, which precedes the signature."""
+_REVISION = 0x0200
+_TYPE_EFI_GUID = 0x0EF1
 _PEM = re.compile(r"-----BEGIN CERTIFICATE-----(.*?)-----END", re.S)
 
 
@@ -44,8 +48,8 @@ def contents(certificate: bytes) -> Iterator[tuple[str, str, bytes]]:
     own = own_list(certificate)
     for variable in VENDORS:
         others = () if variable == "PK" else microsoft(variable)
-        kept = signature_lists.encode(others, _MICROSOFT_OWNER.bytes_le)
-        yield boot_files.key_list(boot_files.WITH_MICROSOFT, variable), variable, own + kept
+        microsofts = signature_lists.encode(others, _MICROSOFT_OWNER.bytes_le)
+        yield boot_files.key_list(boot_files.WITH_MICROSOFT, variable), variable, own + microsofts
         yield boot_files.key_list(boot_files.WITHOUT_MICROSOFT, variable), variable, own
 
 
@@ -53,5 +57,6 @@ def authenticated(variable: str, value: bytes, signed_data: Callable[[bytes], by
     """Return a `.auth` file. `signed_data` returns the PKCS#7 SignedData of its argument."""
     name = variable.encode("utf-16-le") + UUID(VENDORS[variable]).bytes_le
     signature = signed_data(name + struct.pack("<I", ATTRIBUTES) + TIME + value)
-    header = struct.pack("<IHH16s", 24 + len(signature), 0x0200, 0x0EF1, _PKCS7.bytes_le)
+    length = _HEADER.size + len(signature)
+    header = _HEADER.pack(length, _REVISION, _TYPE_EFI_GUID, _PKCS7.bytes_le)
     return TIME + header + signature + value

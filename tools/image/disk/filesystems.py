@@ -35,23 +35,23 @@ class Target:
                 "mkfs.vfat",
                 "--invariant",
                 "-F32",
-                "-s8",
+                "-s8",  # sectors per cluster
                 f"-n{part.label}",
                 f"-i{derive.serial(self.seed, part.label)}",
-                f"-h{part.first}",
+                f"-h{part.first}",  # "hidden" sectors, which precede the partition
                 f"--offset={part.first}",
                 self.disk,
-                str(part.bytes // 1024),
+                str(part.bytes // 1024),  # the size in KiB
             ],
             env=self._epoch_env,
         )
-        at = f"{self.disk}@@{part.first * SECTOR}"
+        image_at_offset = f"{self.disk}@@{part.first * SECTOR}"
         env = {**_ENV, **self._epoch_env}
         parents = {str(folder) for path in files for folder in Path(path).parents} - {"."}
         directories = sorted({*parents, *folders})
-        run(["mmd", "-i", at, *(f"::/{folder}" for folder in directories)], env=env)
+        run(["mmd", "-i", image_at_offset, *(f"::/{folder}" for folder in directories)], env=env)
         for path in sorted(files):
-            run(["mcopy", "-i", at, files[path], f"::/{path}"], env=env)
+            run(["mcopy", "-i", image_at_offset, files[path], f"::/{path}"], env=env)
 
     def make_ext4(self) -> None:
         """Create an empty ext4 file system with 4 KiB blocks, so that it can grow a
@@ -59,7 +59,8 @@ class Target:
         """
         part = self.partition
         name = self.partition.label
-        journal = _JOURNAL_MIB if part.bytes > 8 * _JOURNAL_MIB << 20 else 4
+        is_large = part.bytes > 8 * (_JOURNAL_MIB << 20)
+        journal_mib = _JOURNAL_MIB if is_large else 4
         options = ",".join(
             (
                 f"offset={part.offset}",
@@ -76,10 +77,10 @@ class Target:
                 "-q",
                 "-F",
                 "-b4096",
-                "-i16384",
-                "-I256",
-                "-m0",
-                f"-Jsize={journal}",
+                "-i16384",  # bytes per inode
+                "-I256",  # the size of an inode
+                "-m0",  # no blocks are reserved for root
+                f"-Jsize={journal_mib}",
                 f"-L{name}",
                 f"-U{derive.uuid(self.seed, f'{name} file system')}",
                 f"-E{options}",

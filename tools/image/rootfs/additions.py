@@ -21,7 +21,11 @@ LAYER_FACTS = "usr/lib/strake/containerfile.json"
 FACTS = "image.json"
 
 _COMPARED_FIELDS = {"etc/passwd": (2, 3, 5, 6), "etc/group": (2, 3), "etc/shadow": (1,)}
-_LOCKED = str.maketrans("", "", "!*")
+"""The indices of the fields that a layer must not change.
+
+They are a user's UID, GID, home and shell, a group's GID and members, and a password.
+"""
+_WITHOUT_LOCK_MARKS = str.maketrans("", "", "!*")
 
 
 class Layer:
@@ -37,6 +41,7 @@ class Layer:
 
     def apply(self, tree: dict[str, Node], python_roots: Sequence[str]) -> None:
         """Apply the layer, and compile the Python modules that it has below `python_roots`."""
+        # `layers` needs each name of a file as a FILE node, and all with the same `target`.
         work = dict(tree)
         for link in (node for node in tree.values() if node.kind is Kind.HARDLINK):
             work[link.target] = replace(tree[link.target], target=link.target)
@@ -78,16 +83,20 @@ class Layer:
 
 
 def _check_accounts(path: str, written: bytes, generated: bytes) -> None:
+    """Raise ImageError if an account in the layer's file is not the same in the generated one."""
+
     def entries(data: bytes) -> dict[str, list[set[str]]]:
-        rows = (line.split(":") + [""] * 6 for line in data.decode("utf-8", "replace").splitlines())
-        fields = _COMPARED_FIELDS[path]
-        return {
-            row[0]: [set(row[at].translate(_LOCKED).split(",")) for at in fields] for row in rows
-        }
+        by_name = {}
+        for line in data.decode("utf-8", "replace").splitlines():
+            row = line.split(":") + [""] * 6  # Missing fields are empty.
+            fields = (row[index].translate(_WITHOUT_LOCK_MARKS) for index in _COMPARED_FIELDS[path])
+            # Fields become sets, so that the order of a group's members does not matter.
+            by_name[row[0]] = [set(field.split(",")) for field in fields]
+        return by_name
 
     wanted = entries(written)
-    found = entries(generated)
-    if names := sorted(name for name in wanted if wanted[name] != found.get(name)):
+    actual = entries(generated)
+    if names := sorted(name for name in wanted if wanted[name] != actual.get(name)):
         raise ImageError(
             f"the Containerfile changes {', '.join(names)} in /{path}, which the build generates",
             "declare users and groups with fixed IDs in /usr/lib/sysusers.d, as in `u agent 480`;"
@@ -107,10 +116,10 @@ def add_images(
     """
     nodes: list[Node] = []
     lines = []
-    for each in carried:
-        image = oci.read_archive(outputs[each.name] / "image.tar", scratch)
-        nodes += _image_nodes(each, image, outputs[each.name])
-        lines.append(f"{each.name} {image.id} {each.tag}\n")
+    for carried_image in carried:
+        image = oci.read_archive(outputs[carried_image.name] / "image.tar", scratch)
+        nodes += _image_nodes(carried_image, image, outputs[carried_image.name])
+        lines.append(f"{carried_image.name} {image.id} {carried_image.tag}\n")
     apply.overlay(tree, layers.with_hard_links({node.path: node for node in nodes}).values())
     apply.overlay(tree, [file(f"{IMAGES}/images.list", "".join(lines).encode(), "brand")])
 
@@ -119,7 +128,10 @@ def _image_nodes(carried: CarriedImage, image: oci.Image, outputs: Path) -> Iter
     folder = f"{IMAGES}/{carried.name}"
     origin = IMAGE_ORIGIN + carried.name
     for node in oci.layout_nodes(image, carried.tag, folder, origin):
-        is_layer = node.blob is not None and node.blob.path is not None
-        yield replace(node, target=node.blob.sha256) if node.blob and is_layer else node
+        # Only layers are on disk. `layers.with_hard_links` links the files with the same `target`.
+        if node.blob is not None and node.blob.path is not None:
+            yield replace(node, target=node.blob.sha256)
+        else:
+            yield node
     facts = json.loads((outputs / FACTS).read_text()) | {"tag": carried.tag}
     yield file(f"{folder}/{FACTS}", oci.encode(facts), origin)

@@ -61,7 +61,7 @@ def nodes(
     """Yield a .pyc node for every Python source under `roots`, sorted by path.
 
     Sources that do not compile are skipped, because packages ship templates and test data as .py
-    files.
+    files. The default of `strict_below` matches no path.
 
     Raises:
         ImageError: a source under `strict_below` does not compile.

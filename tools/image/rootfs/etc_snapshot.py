@@ -38,5 +38,6 @@ def nodes(tree: Mapping[str, Node], scratch: Path, epoch: int) -> Iterator[Node]
 
 
 def _system_accounts(table: bytes) -> str:
+    """Return the names of the system accounts in a passwd or group file, separated by spaces."""
     rows = (line.split(":") for line in table.decode().splitlines())
     return " ".join(row[0] for row in rows if int(row[2]) not in REGULAR_IDS)

@@ -40,9 +40,9 @@ def nodes(tree: Mapping[str, Node], packages: str) -> list[Node]:
         for path, blob in files.items():
             Path(scratch, path).parent.mkdir(parents=True, exist_ok=True)
             Path(scratch, path).write_bytes(blob.read())
-        done = run([sys.executable, "-IB", generated_probe.__file__, scratch, *modules])
-    found = [directory(f"{packages}/{launcher.GENERATED}", "services")]
-    for source in json.loads(done.text):
+        probe = run([sys.executable, "-IB", generated_probe.__file__, scratch, *modules])
+    generated = [directory(f"{packages}/{launcher.GENERATED}", "services")]
+    for source in json.loads(probe.text):
         data = marshal.dumps(launcher.compile_generated(source))
-        found.append(file(f"{packages}/{launcher.generated_path(source)}", data, "services"))
-    return found
+        generated.append(file(f"{packages}/{launcher.generated_path(source)}", data, "services"))
+    return generated

@@ -54,19 +54,19 @@ def of_packages(
         Notice(name, control["version"], _copyright(tree, name), str(origins.source(control)))
         for name, control in controls.items()
     ]
-    texts = {each.source: each.text for each in (*others, *own) if each.text}
-    texts = {**texts, **(_load(locked)[0] if locked else {})}
-    users: dict[origins.Source, list[str]] = {}
+    texts = {notice.source: notice.text for notice in (*others, *own) if notice.text}
+    if locked:
+        locked_texts, _ = _load(locked)
+        texts |= locked_texts
+    linked_into: dict[origins.Source, list[str]] = {}
     for name, control in controls.items():
         for source in origins.embedded(control):
-            users.setdefault(source, []).append(name)
-    return [
-        *(replace(each, text=each.text or texts.get(each.source, "")) for each in own),
-        *(
-            Notice(each.name, each.version, texts.get(str(each), ""), str(each), tuple(names))
-            for each, names in users.items()
-        ),
-    ]
+            linked_into.setdefault(source, []).append(name)
+    result = [replace(notice, text=notice.text or texts.get(notice.source, "")) for notice in own]
+    for source, packages in linked_into.items():
+        text = texts.get(str(source), "")
+        result.append(Notice(source.name, source.version, text, str(source), tuple(packages)))
+    return result
 
 
 def of_boot_code(locked: Path | None) -> Iterator[Notice]:
@@ -79,10 +79,10 @@ def of_boot_code(locked: Path | None) -> Iterator[Notice]:
 
 def completed(found: Iterable[Notice], locked: Path) -> Iterator[Notice]:
     """Yield the notices that lack a text which the file `locked` has, with that text."""
-    texts = _load(locked)[0]
-    for each in found:
-        if not each.text and each.source in texts:
-            yield replace(each, text=texts[each.source])
+    texts, _ = _load(locked)
+    for notice in found:
+        if not notice.text and notice.source in texts:
+            yield replace(notice, text=texts[notice.source])
 
 
 def of_wheels(site: Path) -> Iterator[Notice]:
@@ -117,6 +117,7 @@ def _copyright(tree: Mapping[str, Node], package: str) -> str:
 
 
 def _load(path: Path) -> tuple[dict[str, str], list[str]]:
+    """Return the texts by source, and the boot code's sources. A source is `NAME VERSION`."""
     try:
         data = json.loads(path.read_bytes())
         return dict(data["texts"]), list(data["boot"])

@@ -63,7 +63,8 @@ def cycles(tree: Mapping[str, Node]) -> list[str]:
     try:
         TopologicalSorter(predecessors(_units(tree))).prepare()
     except CycleError as error:
-        return [f"ordering cycle among units: {' after '.join(reversed(error.args[1]))}"]
+        cycle = error.args[1]
+        return [f"ordering cycle among units: {' after '.join(reversed(cycle))}"]
     return []
 
 
@@ -96,7 +97,8 @@ def _implicit_ordering(name: str, unit: Settings) -> Iterator[tuple[str, str]]:
     # A socket, timer or path unit comes before the unit that it activates. `Service=` or `Unit=`
     # names that unit, and the default for a.timer is a.service.
     if (target := _ACTIVATORS.get(dot + kind)) is not None:
-        yield name, (unit["Service"] or unit["Unit"] or [f"{stem}.service"])[0]
+        activated = unit["Service"] or unit["Unit"] or [f"{stem}.service"]
+        yield name, activated[0]
     if not _has_default_dependencies(unit):
         return
     if target is not None:
@@ -112,7 +114,8 @@ def _implicit_ordering(name: str, unit: Settings) -> Iterator[tuple[str, str]]:
 
 def _has_default_dependencies(unit: Settings) -> bool:
     # The last assignment wins. Without any, the unit has default dependencies.
-    return unit["DefaultDependencies"][-1:] not in (["no"], ["false"], ["0"])
+    values = unit["DefaultDependencies"]
+    return not values or values[-1] not in ("no", "false", "0")
 
 
 def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
@@ -129,7 +132,8 @@ def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
         name, _, rest = path.removeprefix(f"{scope}/").partition("/")
         owner, _, kind = name.rpartition(".")
         is_template = "@." in name
-        if any(fnmatchcase(name if not rest else owner, other) for other in _EXCLUDED_UNITS):
+        unit_name = owner if rest else name
+        if any(fnmatchcase(unit_name, pattern) for pattern in _EXCLUDED_UNITS):
             continue
         if rest and kind in ("wants", "requires"):
             links.append((owner, kind.capitalize(), rest))

@@ -61,11 +61,13 @@ class Rule:
 
     def adjusts(self, path: str) -> bool:
         """Return whether the line sets the mode or the owner of a path."""
-        wanted, parts = (PurePosixPath(_real(name)).parts for name in (self.path, path))
-        is_deep_enough = (
-            len(parts) >= len(wanted) if self.type == "Z" else len(parts) == len(wanted)
-        )
-        return self.type != "L" and is_deep_enough and all(map(fnmatchcase, parts, wanted))
+        if self.type == "L":
+            return False
+        patterns = PurePosixPath(_real(self.path)).parts
+        parts = PurePosixPath(_real(path)).parts
+        if self.type == "Z":  # It also adjusts what is below a match.
+            parts = parts[: len(patterns)]
+        return len(parts) == len(patterns) and all(map(fnmatchcase, parts, patterns))
 
 
 def parse(text: str) -> Iterator[Rule]:
@@ -76,10 +78,10 @@ def parse(text: str) -> Iterator[Rule]:
         except ValueError:
             continue
         if kind in ("z", "Z", "L", "L+") and "%" not in line:
-            # After the path come the mode, user, group, age and symlink target. The age is not
-            # used. The prefix `:`, which means "only when creating the path", is ignored.
+            # The prefix `:`, which means "only when creating the path", is ignored.
             fields = [field.lstrip(":") or "-" for field in rest]
-            yield Rule(kind[0], path.strip("/"), *fields[:3], *fields[4:5])
+            mode, user, group, _age, target = (fields + ["-"] * 5)[:5]
+            yield Rule(kind.removesuffix("+"), path.strip("/"), mode, user, group, target)
 
 
 def of(nodes: Iterable[Node]) -> dict[str, list[Rule]]:
@@ -155,7 +157,8 @@ def _mode(node: Node, rule: Rule) -> int:
         return node.mode
     mode = int(rule.mode.removeprefix("~"), 8)
     if rule.mode.startswith("~") and node.kind is not Kind.DIRECTORY:
-        mode &= 0o777 if node.mode & 0o111 else 0o666
+        is_executable = node.mode & 0o111
+        mode &= 0o777 if is_executable else 0o666
     return mode
 
 

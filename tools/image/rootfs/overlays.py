@@ -37,12 +37,10 @@ def read(
     """
     is_x86 = architecture == architectures.X86_64
     own = f"{architecture}/overlay"
-    folders = [common, directory / own if not is_x86 and (directory / own).is_dir() else None]
-    nodes = {
-        node.path: node
-        for folder in filter(None, folders)
-        for node in from_directory(folder, origin)
-    }
+    folders = [common] if common else []
+    if not is_x86 and (directory / own).is_dir():
+        folders.append(directory / own)
+    nodes = {node.path: node for folder in folders for node in from_directory(folder, origin)}
     foreign = [
         f"/{path}"
         for path, node in sorted(nodes.items())
@@ -84,12 +82,12 @@ def state(nodes: Iterable[Node], packaged: Mapping[str, Node]) -> dict[str, Node
     `packaged` has the packages' files, and `nodes` is the whole overlay. A file of the overlay
     replaces that of a package, but a package's directory keeps its owner and mode.
     """
-    found = dict(packaged)
+    by_place = dict(packaged)
     for node in nodes:
         place = on_state(node.path)
-        if place and not (node.kind is Kind.DIRECTORY and place in found):
+        if place and not (node.kind is Kind.DIRECTORY and place in by_place):
             # A node has its owner either as names in `owner`, or as IDs with `owner` left empty.
             # Empty names with the IDs 0:0 become root:root.
             has_owner = all(node.owner) or node.uid or node.gid
-            found[place] = node if has_owner else replace(node, owner=("root", "root"))
-    return found
+            by_place[place] = node if has_owner else replace(node, owner=("root", "root"))
+    return by_place

@@ -118,14 +118,15 @@ class _Enabler:
         if unit in self.done or install is None:
             return
         self.done.add(unit)
-        stem, at, instance = unit.rpartition(".")[0].partition("@")
-        suffix = unit.rpartition(".")[2]
+        name, _, suffix = unit.rpartition(".")
+        stem, at_sign, instance = name.partition("@")
         # A template such as getty@.service is enabled as its DefaultInstance=. If it has none,
         # only Alias= and Also= apply.
-        if at and not instance:
+        if at_sign and not instance:
             instance = install.default_instance
             unit = f"{stem}@{instance}.{suffix}"
-        if instance or not at:
+        is_template = at_sign and not instance
+        if not is_template:
             for kind, target in install.wanted:
                 target = _expand_specifiers(target, unit, stem, instance)
                 self._link(f"{target}.{kind}/{unit}", source)
@@ -135,7 +136,7 @@ class _Enabler:
                 self._link(alias, source)
         for other in install.also:
             other = _expand_specifiers(other, unit, stem, instance)
-            self.enable(other, template(other) if other not in self.units else other)
+            self.enable(other, other if other in self.units else template(other))
 
     def _link(self, path: str, unit: str) -> None:
         taken = self.links.setdefault(path, unit)

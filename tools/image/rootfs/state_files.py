@@ -47,11 +47,12 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
     entries: dict[str, tuple[object, ...]] = {}
     places = {on_state(node.path): node for node in state}
     files = [path for path, node in places.items() if node.kind is not Kind.DIRECTORY]
-    following = {found[0] for path in files if (found := _FOLLOWING.match(path))}
+    following = {top for top in map(_following_top, files) if top}
     for path, node in sorted(places.items()):
-        if (found := _FOLLOWING.match(path)) and found[0] in following:
+        top = _following_top(path)
+        if top in following:
             entries[f"/{path}"] = _entry(node)
-            for parent in (name for name in parents(path) if name.startswith(found[0])):
+            for parent in (name for name in parents(path) if name.startswith(top)):
                 entries.setdefault(f"/{parent}", _entry(directory(parent, node.origin)))
             yield replace(node, path=f"{FACTORY}/{path}")
             continue
@@ -88,15 +89,21 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
         yield file(FOLLOWING, json.dumps(listed).encode(), "tmpfiles.d")
 
 
+def _following_top(path: str) -> str:
+    """Return `var/opt/x` for `var/opt/x/y`, or "" outside the places that follow the release."""
+    match = _FOLLOWING.match(path)
+    return match[0] if match else ""
+
+
 def _entry(node: Node) -> tuple[object, ...]:
     """Return the fields of a `services.package_files.record.Entry`."""
-    held = node.blob.sha256 if node.blob else node.target
-    return node.kind.value, held, node.uid, node.gid, node.mode
+    digest_or_target = node.blob.sha256 if node.blob else node.target
+    return node.kind.value, digest_or_target, node.uid, node.gid, node.mode
 
 
 def _declared(tree: Mapping[str, Node]) -> set[str]:
     """Return the paths below /var that the tree's tmpfiles.d files create."""
-    found = set()
+    created = set()
     for path, node in tree.items():
         folder = path.rpartition("/")[0]
         if folder not in ("usr/lib/tmpfiles.d", "etc/tmpfiles.d") or node.blob is None:
@@ -107,8 +114,8 @@ def _declared(tree: Mapping[str, Node]) -> set[str]:
             except ValueError:
                 continue
             if kind[:1] in _CREATING_TYPES:
-                found.add(on_state(name.strip("/")))
-    return found
+                created.add(on_state(name.strip("/")))
+    return created
 
 
 def _escaped(path: str) -> str:

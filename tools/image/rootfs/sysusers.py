@@ -73,7 +73,8 @@ def _passwd(user: User) -> str:
 
 
 def _shadow(user: User, day: int) -> str:
-    return f"{user.name}:!*:{day}::::" + (":1:" if user.expired else "::")
+    expiry_day = "1" if user.expired else ""
+    return f"{user.name}:!*:{day}:::::{expiry_day}:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,13 +156,13 @@ def for_machines(files: Mapping[str, str], accounts: Accounts) -> dict[str, str]
         number = accounts.groups[line.name] if line.kind == "g" else accounts.users[line.name].uid
         return number not in REGULAR_IDS
 
-    return {
-        name: "".join(
-            raw if all(map(applies, _parse(name, raw))) else f"# Only for the build: {raw}"
-            for raw in files[name].splitlines(keepends=True)
-        )
-        for name in sorted(files)
-    }
+    texts = dict.fromkeys(sorted(files), "")
+    for name in texts:
+        for raw in files[name].splitlines(keepends=True):
+            parsed = _parse(name, raw)  # Nothing for a comment, which therefore stays as it is.
+            is_kept = all(applies(line) for line in parsed)
+            texts[name] += raw if is_kept else f"# Only for the build: {raw}"
+    return texts
 
 
 def user_line(user: User, uid: int, group: str) -> str:
@@ -182,13 +183,14 @@ def of_base_passwd(passwd: str, group: str) -> str:
 def unclaimed(text: str, accounts: Accounts) -> list[str]:
     """Return the `u` and `g` lines of a file whose names and IDs are not in use."""
     uids = {name: user.uid for name, user in accounts.users.items()}
-    found = []
+    lines = []
     for raw in text.splitlines():
         for entry in _parse("", raw):
             used = accounts.groups if entry.kind == "g" else uids
-            if entry.name not in used and int(entry.id.partition(":")[0]) not in used.values():
-                found.append(raw)
-    return found
+            id_field, _, _ = entry.id.partition(":")
+            if entry.name not in used and int(id_field) not in used.values():
+                lines.append(raw)
+    return lines
 
 
 def fixed_ids(text: str) -> tuple[dict[str, int], dict[str, int]]:
@@ -201,8 +203,11 @@ def fixed_ids(text: str) -> tuple[dict[str, int], dict[str, int]]:
     gids: dict[str, int] = {}
     own_groups: dict[str, int] = {}
     for kind, name, number, group in _DEFINITION.findall(text):
-        (gids if kind == "g" else uids).setdefault(name, int(number))
-        if kind != "g" and not group:
+        if kind == "g":
+            gids.setdefault(name, int(number))
+            continue
+        uids.setdefault(name, int(number))
+        if not group:
             own_groups.setdefault(name, int(number))
     return uids, own_groups | gids
 

@@ -56,8 +56,9 @@ def _check_preset(tree: Mapping[str, Node], scope: Scope, path: str) -> Iterator
         action, *rest = line.split() or [""]
         if action != "enable" or not rest or _GLOBS & set(rest[0]):
             continue
-        if not any(f"{scope.units}/{name}" in tree for name in (rest[0], template(rest[0]))):
-            yield f"/{path}:{line_number}: enables {rest[0]}, which is missing; remove the line"
+        unit = rest[0]
+        if not any(f"{scope.units}/{name}" in tree for name in (unit, template(unit))):
+            yield f"/{path}:{line_number}: enables {unit}, which is missing; remove the line"
 
 
 def _check_lines(tree: Mapping[str, Node], path: str) -> Iterator[str]:
@@ -81,6 +82,7 @@ def _has_command(tree: Mapping[str, Node], scope: Scope, name: str) -> bool:
 
 
 def _may_exist(tree: Mapping[str, Node], program: str) -> bool:
+    """Return False only if it is certain at build time that a program is missing."""
     if not program or any(mark in program for mark in "%$\"'"):
         return True
     if "/" not in program:

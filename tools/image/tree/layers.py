@@ -128,12 +128,14 @@ def whited_out(node: Node) -> str:
 
 
 def _linked(tree: Tree, link: Node) -> Node:
-    first = tree.get(locate(tree, link.target))
-    if first is None or first.kind is Kind.DIRECTORY:
+    """Return a copy of a hard link's file at the link's path, and give both the same `target`."""
+    original = tree.get(locate(tree, link.target))
+    if original is None or original.kind is Kind.DIRECTORY:
         raise ImageError(f"/{link.path} is a hard link to /{link.target}, which is not a file")
-    if first.blob is not None:
-        first = tree[first.path] = replace(first, target=f"{first.blob.path}:{first.blob.offset}")
-    return replace(first, path=link.path)
+    if original.blob is not None:
+        original = replace(original, target=f"{original.blob.path}:{original.blob.offset}")
+        tree[original.path] = original
+    return replace(original, path=link.path)
 
 
 def put(tree: Tree, node: Node) -> None:
@@ -163,7 +165,7 @@ def below(tree: Mapping[str, Node], folder: str) -> list[str]:
 
 def changes(old: Mapping[str, Node], new: Mapping[str, Node]) -> Tree:
     """Return the members of the layer that turns `old` into `new`."""
-    found = {
+    members = {
         path: node
         for path, node in new.items()
         if old.get(path) is not node and signature(old.get(path)) != signature(node)
@@ -172,21 +174,21 @@ def changes(old: Mapping[str, Node], new: Mapping[str, Node]) -> Tree:
         folder, name = posixpath.split(path)
         if folder in new and new[folder].kind is Kind.DIRECTORY:
             whiteout = posixpath.join(folder, WHITEOUT + name)
-            found[whiteout] = file(whiteout, b"", "", 0)
-    found |= {parent: new[parent] for path in found for parent in parents(path)}
-    found.pop("", None)
-    return found
+            members[whiteout] = file(whiteout, b"", origin="", mode=0)
+    members |= {parent: new[parent] for path in members for parent in parents(path)}
+    members.pop("", None)
+    return members
 
 
 def with_hard_links(tree: Mapping[str, Node]) -> Tree:
     """Return a tree in the usual form, in which the further names of a file are HARDLINK nodes."""
     result = dict(tree)
-    first: dict[tuple[object, ...], str] = {}
+    first_paths: dict[tuple[object, ...], str] = {}
     for path, node in sorted(tree.items()):
         if node.kind is Kind.FILE and node.target:
-            owner = first.setdefault((node.target, *signature(node)), path)
-            link = replace(node, kind=Kind.HARDLINK, target=owner, blob=None, xattrs=())
-            result[path] = replace(node, target="") if owner == path else link
+            first_path = first_paths.setdefault((node.target, *signature(node)), path)
+            link = replace(node, kind=Kind.HARDLINK, target=first_path, blob=None, xattrs=())
+            result[path] = replace(node, target="") if first_path == path else link
     return result
 
 

@@ -45,7 +45,8 @@ def merge(packages: Iterable[Package], conflicts: Mapping[str, str]) -> dict[str
             if existing is not None and not _same(existing, node):
                 decision = conflicts.get(node.path)
                 winner, problem = _winner(existing, owners[node.path], node, package, decision)
-                problems += [problem] if problem else []
+                if problem:
+                    problems.append(problem)
                 used.add(node.path)
             elif existing is not None:
                 winner = existing
@@ -66,11 +67,16 @@ def merge(packages: Iterable[Package], conflicts: Mapping[str, str]) -> dict[str
 def _winner(
     existing: Node, owner: Package, node: Node, package: Package, decision: str | None
 ) -> tuple[Node, str]:
+    """Return the node that gets the path, and a message if the conflict is unresolved.
+
+    `existing` is from `owner`, and `node` from `package`. `decision` is the winner that
+    `conflicts` names.
+    """
     if decision is not None:
         if decision == package.name:
             return node, ""
         return existing, ""
-    if Kind.DIRECTORY is existing.kind is node.kind:
+    if existing.kind is Kind.DIRECTORY and node.kind is Kind.DIRECTORY:
         if "base-files" in (owner.name, package.name):
             return (existing if owner.name == "base-files" else node), ""
     elif owner.name in package.replaces:
@@ -128,15 +134,15 @@ def drop(tree: dict[str, Node], patterns: Iterable[str]) -> DropResult:
     """
     pattern_list = list(patterns)
     rules = {p: re.compile(translate(p.removeprefix("!"))) for p in pattern_list}
-    keep = [rule for pattern, rule in rules.items() if pattern.startswith("!")]
     matched: set[str] = set()
     removed: set[str] = set()
     for path in tree:
-        hits = [p for p, rule in rules.items() if rule.match(path)]
+        hits = [pattern for pattern, rule in rules.items() if rule.match(path)]
         matched.update(hits)
-        if any(not p.startswith("!") for p in hits) and not any(r.match(path) for r in keep):
+        if hits and not any(pattern.startswith("!") for pattern in hits):
             removed.add(path)
-    removed -= {parent for path in set(tree) - removed for parent in parents(path)}
+    parents_of_kept = {parent for path in set(tree) - removed for parent in parents(path)}
+    removed -= parents_of_kept
     removed |= _emptied(tree, removed)
     _promote_hard_links(tree, removed)
     for path in removed:
@@ -150,9 +156,9 @@ def _emptied(tree: Mapping[str, Node], removed: set[str]) -> set[str]:
     has_content = {
         parent for path in tree if path not in removed for parent in _parents_if_file(tree, path)
     }
-    empty_before = {p for p, n in tree.items() if n.kind is Kind.DIRECTORY} - {
-        parent for path in tree for parent in parents(path)
-    }
+    # A directory that was empty all along stays, and so counts as content of its parents.
+    directories = {path for path, node in tree.items() if node.kind is Kind.DIRECTORY}
+    empty_before = directories - {parent for path in tree for parent in parents(path)}
     has_content |= {parent for path in empty_before - removed for parent in parents(path)}
     return {path for path in had_content - has_content if "/" in path}
 

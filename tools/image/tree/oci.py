@@ -52,13 +52,15 @@ class Image:
 
     def manifest(self) -> dict[str, Any]:
         """Return the manifest. podman ignores a health check unless it has Docker's media types."""
-        checked = (json.loads(self.config).get("config") or {}).get("Healthcheck")
-        own, config, layer = _DOCKER_TYPES if checked else (MANIFEST, CONFIG, LAYER)
+        health_check = (json.loads(self.config).get("config") or {}).get("Healthcheck")
+        manifest_type, config_type, layer_type = (
+            _DOCKER_TYPES if health_check else (MANIFEST, CONFIG, LAYER)
+        )
         return {
             "schemaVersion": 2,
-            "mediaType": own,
-            "config": descriptor(config, Blob.of(self.config)),
-            "layers": [descriptor(layer, each) for each in self.layers],
+            "mediaType": manifest_type,
+            "config": descriptor(config_type, Blob.of(self.config)),
+            "layers": [descriptor(layer_type, layer) for layer in self.layers],
         }
 
 
@@ -80,7 +82,7 @@ def blob_path(blob: Blob) -> str:
 def layout(image: Image, name: str) -> dict[str, Blob]:
     """Return the files of an image's layout by path. manifest.json is for `docker load`."""
     config = Blob.of(image.config)
-    paths = [blob_path(each) for each in image.layers]
+    paths = [blob_path(layer) for layer in image.layers]
     docker = [{"Config": blob_path(config), "RepoTags": [name], "Layers": paths}]
     files = indexed(image.manifest(), name, (config, *image.layers))
     return files | {"manifest.json": Blob.of(encode(docker))}
@@ -92,7 +94,7 @@ def indexed(manifest: Mapping[str, Any], name: str, blobs: Iterable[Blob]) -> di
     entry = descriptor(manifest["mediaType"], encoded)
     entry["annotations"] = {"org.opencontainers.image.ref.name": name}
     return {
-        **{blob_path(each): each for each in (encoded, *blobs)},
+        **{blob_path(blob): blob for blob in (encoded, *blobs)},
         "oci-layout": Blob.of(encode({"imageLayoutVersion": "1.0.0"})),
         "index.json": Blob.of(encode({"schemaVersion": 2, "manifests": [entry]})),
     }
@@ -126,7 +128,7 @@ def read_archive(path: Path, scratch: Path) -> Image:
         (entry,) = json.loads(blobs["index.json"].read())["manifests"]
         manifest = json.loads(find(entry).read())
         config = find(manifest["config"])
-        stored = [find(each) for each in manifest["layers"]]
+        stored = [find(layer) for layer in manifest["layers"]]
     except (ImageError, LookupError, TypeError, ValueError) as error:
         raise ImageError(f"{path.name} is not an OCI archive with one image") from error
     return assemble(config.read(), stored, scratch)
@@ -138,8 +140,8 @@ def assemble(config: bytes, stored: list[Blob], scratch: Path) -> Image:
     Raises:
         ImageError: the layers are not those that the configuration names, or cannot be unpacked.
     """
-    plain = tuple(_unpacked(each, scratch) for each in stored)
-    if json.loads(config)["rootfs"]["diff_ids"] != [f"sha256:{each.sha256}" for each in plain]:
+    plain = tuple(_unpacked(layer, scratch) for layer in stored)
+    if json.loads(config)["rootfs"]["diff_ids"] != [f"sha256:{layer.sha256}" for layer in plain]:
         raise ImageError("the image's layers do not match its configuration")
     return Image(config, plain)
 
@@ -171,7 +173,9 @@ def layout_nodes(image: Image, name: str, folder: str, origin: str) -> Iterator[
     A delta update patches a file from the one that had its path. Each layer is therefore stored
     under its number, and the name that changes with its content is a symlink.
     """
-    numbered = {blob_path(each): f"layer-{at}.tar" for at, each in enumerate(image.layers, 1)}
+    numbered = {
+        blob_path(layer): f"layer-{number}.tar" for number, layer in enumerate(image.layers, 1)
+    }
     for path, blob in sorted(layout(image, name).items()):
         if path in numbered:
             target = f"../../{numbered[path]}"
