@@ -32,7 +32,7 @@ def build(step: guest.Step) -> None:
     version = load_version(step.inputs["version"])
     architecture = flavor.architecture(step)
     whole = documents.of_architecture(
-        documents.bom(brand, version, step.epoch, (), {}), architecture
+        documents.bom(brand, version, step.epoch, components=(), texts={}), architecture
     )
     guest.progress(f"read the licences of {len(step.debs)} packages")
     described = debs.describe(step.debs, step.jobs)
@@ -41,11 +41,14 @@ def build(step: guest.Step) -> None:
     notices = collect.locked_notices(step.inputs)
 
     def own(name: str, licence: str) -> Component:
-        return Component(f"{brand.id}-{name}", whole.version, Role.OWN, "", licence, brand.vendor)
+        return Component(
+            f"{brand.id}-{name}", whole.version, Role.OWN, licence=licence, supplier=brand.vendor
+        )
 
+    # The parts that are made of Debian packages.
     for name in step.params["sets"]:
-        members = [each for each in locked if name in each["sets"]]
-        package_info = {each["name"]: described[each["name"]] for each in members}
+        members = [package for package in locked if name in package["sets"]]
+        package_info = {package["name"]: described[package["name"]] for package in members}
         listed = list(collect.packages(package_info, members, {}, distribution))
         static, texts = collect.static_code(listed, distribution, notices)
         components = (
@@ -57,10 +60,12 @@ def build(step: guest.Step) -> None:
         part = documents.of_part(whole, name, name if name == _TOOLBOX else f"extension {name}")
         texts |= collect.licence_texts(package_info)
         documents.write(replace(part, components=components, texts=texts), step.out, name)
+    # The brand's own extensions, which are made of overlays and kernel modules.
     for name in step.params.get("extensions", ()):
         folder = step.inputs["extensions"] / name
         overlays = (folder / "overlay", folder / architecture.name / "overlay")
-        by_path = {file.path: file for each in overlays if each.is_dir() for file in _files(each)}
+        existing = (overlay for overlay in overlays if overlay.is_dir())
+        by_path = {file.path: file for overlay in existing for file in _files(overlay)}
         files = tuple(sorted(by_path.values()))
         part = documents.of_part(whole, name, f"extension {name}")
         owners = dict.fromkeys(by_path, collect.BRAND)

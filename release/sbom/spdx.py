@@ -24,16 +24,16 @@ def render(bom: Bom) -> str:
     named = {name: ids[component] for name, component in bom.named().items()}
     linked = {source: ids[component] for source, component in bom.linked().items()}
     for component in bom.components:
-        own = ids[component]
-        packages.append(_package(component, own))
+        component_id = ids[component]
+        packages.append(_package(component, component_id))
         if component.role is Role.TOOL:
-            relations.append(_relation(own, "DEV_TOOL_OF", root))
+            relations.append(_relation(component_id, "DEV_TOOL_OF", root))
         else:
-            relations.append(_relation(root, "CONTAINS", own))
+            relations.append(_relation(root, "CONTAINS", component_id))
         for name in component.depends:
-            relations.append(_relation(own, "DEPENDS_ON", named[name]))
+            relations.append(_relation(component_id, "DEPENDS_ON", named[name]))
         for source in component.links:
-            relations.append(_relation(own, "STATIC_LINK", linked[source]))
+            relations.append(_relation(component_id, "STATIC_LINK", linked[source]))
         for file in component.files:
             identifier = f"SPDXRef-File-{hashlib.sha256(file.path.encode()).hexdigest()[:24]}"
             files.append(
@@ -48,7 +48,7 @@ def render(bom: Bom) -> str:
                     "licenseConcluded": _NOASSERTION,
                 }
             )
-            relations.append(_relation(own, "CONTAINS", identifier))
+            relations.append(_relation(component_id, "CONTAINS", identifier))
     document = {
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",
@@ -88,7 +88,7 @@ def _root(bom: Bom, identifier: str) -> dict[str, object]:
 
 
 def _package(component: Component, identifier: str) -> dict[str, object]:
-    found: dict[str, object] = {
+    fields: dict[str, object] = {
         "SPDXID": identifier,
         "name": component.name,
         "versionInfo": component.version,
@@ -100,21 +100,21 @@ def _package(component: Component, identifier: str) -> dict[str, object]:
         "licenseDeclared": component.licence or _NOASSERTION,
     }
     if component.summary:
-        found["summary"] = component.summary
+        fields["summary"] = component.summary
     if component.role is Role.DISTRIBUTION:
-        found["primaryPackagePurpose"] = "OPERATING_SYSTEM"
+        fields["primaryPackagePurpose"] = "OPERATING_SYSTEM"
     if component.role is Role.IMAGE:
-        found["primaryPackagePurpose"] = "CONTAINER"
+        fields["primaryPackagePurpose"] = "CONTAINER"
     if component.source is not None:
         # Trivy matches vulnerabilities by source package. It parses this exact wording and ignores
         # the purl's `upstream` qualifier.
-        found["sourceInfo"] = f"built package from: {' '.join(component.source)}"
+        fields["sourceInfo"] = f"built package from: {' '.join(component.source)}"
     if component.homepage:
-        found["homepage"] = component.homepage
+        fields["homepage"] = component.homepage
     if component.hashes and component.is_python:
-        found["comment"] = "SHA-256 of its wheels: " + ", ".join(component.hashes)
+        fields["comment"] = "SHA-256 of its wheels: " + ", ".join(component.hashes)
     elif component.hashes:
-        found["checksums"] = [
+        fields["checksums"] = [
             {"algorithm": "SHA256", "checksumValue": value} for value in component.hashes
         ]
     if component.purl:
@@ -123,13 +123,13 @@ def _package(component: Component, identifier: str) -> dict[str, object]:
             "referenceType": "purl",
             "referenceLocator": component.purl,
         }
-        found["externalRefs"] = [reference]
+        fields["externalRefs"] = [reference]
     if component.files:
         sums = "".join(sorted(file.sha1 for file in component.files))
         code = hashlib.sha1(sums.encode(), usedforsecurity=False).hexdigest()
-        found["packageVerificationCode"] = {"packageVerificationCodeValue": code}
-        found["licenseInfoFromFiles"] = [_NOASSERTION]
-    return found
+        fields["packageVerificationCode"] = {"packageVerificationCodeValue": code}
+        fields["licenseInfoFromFiles"] = [_NOASSERTION]
+    return fields
 
 
 def _identifier(component: Component) -> str:
@@ -142,13 +142,14 @@ def _identifier(component: Component) -> str:
     return f"SPDXRef-{name}-{digest}"
 
 
-def _relation(one: str, kind: str, other: str) -> dict[str, str]:
-    return {"spdxElementId": one, "relationshipType": kind, "relatedSpdxElement": other}
+def _relation(element: str, kind: str, related: str) -> dict[str, str]:
+    return {"spdxElementId": element, "relationshipType": kind, "relatedSpdxElement": related}
 
 
 def _supplier(text: str) -> str:
     if match := _PERSON.fullmatch(text):
-        return f"Organization: {match[1].replace('(', '').replace(')', '')} ({match[2]})"
+        name, email = match.groups()
+        return f"Organization: {name.replace('(', '').replace(')', '')} ({email})"
     return _organization(text) if text else _NOASSERTION
 
 

@@ -43,8 +43,10 @@ _SOURCE = "linux-source-"
 _LICENCE_OF_LINUX = "GPL-2.0-only WITH Linux-syscall-note"
 _WHEEL_SUPPLIER = "Python Package Index"
 _DEBIAN_KERNEL = "linux-image-"
-_TOOLS, _EFI_PROGRAMS = "mkimage", "systemd-boot-efi"
-"""The lock's set of the tools that build the image, and the one of them whose files are shipped."""
+_TOOLS = "mkimage"
+"""The lock's set of the tools that build the image."""
+_EFI_PROGRAMS = "systemd-boot-efi"
+"""The only package in that set whose files are shipped."""
 
 
 def build(step: guest.Step) -> None:
@@ -53,9 +55,15 @@ def build(step: guest.Step) -> None:
     brand = load_brand(step.inputs["brand"])
     version = load_version(step.inputs["version"])
     removed = removed_packages(brand)
-    locked = [p for p in step.packages if _is_shipped(p) and p["name"] not in removed]
+    locked = [
+        package
+        for package in step.packages
+        if _is_shipped(package) and package["name"] not in removed
+    ]
     guest.progress(f"read licences and changelogs of {len(locked)} packages")
-    package_info = debs.describe({p["name"]: step.debs[p["name"]] for p in locked}, step.jobs)
+    package_info = debs.describe(
+        {package["name"]: step.debs[package["name"]] for package in locked}, step.jobs
+    )
     guest.progress("hash the files of the image")
     tree = json.loads((step.inputs["tree"] / "tree.json").read_text())
     archive = step.inputs["tree"] / "root.tar"
@@ -101,6 +109,16 @@ def build(step: guest.Step) -> None:
     for name in step.params.get("images", ()):
         guest.progress(f"list the packages of the container image {name}")
         documents.write(carried.bom(bom, name, archive), step.out, f"container-{name}")
+    _write_listings(step, package_info, kernel_source, archive)
+
+
+def _write_listings(
+    step: guest.Step,
+    package_info: Mapping[str, debs.PackageInfo],
+    kernel_source: debs.PackageInfo,
+    archive: Path,
+) -> None:
+    """Write the lists of the packages, the files and the symbols."""
     packages = _packages(package_info, kernel_source).encode()
     (step.out / "packages.json").write_bytes(packages)
     (step.out / "packages.json.xz").write_bytes(lzma.compress(packages, preset=9))
@@ -108,8 +126,8 @@ def build(step: guest.Step) -> None:
     (step.out / "files.json.xz").write_bytes(lzma.compress(listing))
     guest.progress("list the symbols of libraries")
     with tarfile.open(archive) as tar:
-        found = symbols_of(tar)
-    (step.out / "symbols.json").write_text(json.dumps(found, indent=0, sort_keys=True) + "\n")
+        symbols = symbols_of(tar)
+    (step.out / "symbols.json").write_text(json.dumps(symbols, indent=0, sort_keys=True) + "\n")
 
 
 def _is_shipped(package: Mapping[str, Any]) -> bool:
@@ -185,22 +203,22 @@ def python_packages(locks: Path, shipped: Mapping[str, list[str]]) -> Iterator[C
     `shipped` has the names of the packages in the image, by the name of their lock file. A package
     that one lock ships and another uses as a tool is listed once, as shipped.
     """
-    found: dict[tuple[str, str], Component] = {}
-    (listed,) = locks.rglob(wheel_licences.FILE)
-    licences = wheel_licences.load(listed)
+    components: dict[tuple[str, str], Component] = {}
+    (licences_file,) = locks.rglob(wheel_licences.FILE)
+    licences = wheel_licences.load(licences_file)
     for path in sorted(locks.rglob("*.lock")):
         for component in wheels.components(path.read_text(), licences):
             key = component.name, component.version
             if component.name in shipped.get(path.name, ()):
-                found[key] = replace(component, role=Role.WHEEL, supplier=_WHEEL_SUPPLIER)
+                components[key] = replace(component, role=Role.WHEEL, supplier=_WHEEL_SUPPLIER)
             else:
-                found.setdefault(key, component)
-    yield from found.values()
+                components.setdefault(key, component)
+    yield from components.values()
 
 
 def _source(step: guest.Step) -> debs.PackageInfo:
     """Return the kernel source package, with its licence replaced by that of Linux."""
-    (name,) = (p["name"] for p in step.packages if p["name"].startswith(_SOURCE))
+    (name,) = (package["name"] for package in step.packages if package["name"].startswith(_SOURCE))
     package_info = debs.describe({name: step.debs[name]}, step.jobs)[name]
     return replace(package_info, licences=Licences(_LICENCE_OF_LINUX, {}))
 

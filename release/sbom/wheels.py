@@ -17,16 +17,17 @@ def components(text: str, licences: Mapping[str, str]) -> Iterator[Component]:
     `licences` maps `name==version` to an SPDX expression.
     """
     joined = text.replace("\\\n", " ")
-    found = {}
+    by_name = {}
     for line in joined.splitlines():
         if match := _PIN.match(line.strip()):
             name = re.sub(r"[-_.]+", "-", match[1]).lower()
-            found[name] = Component(
+            version = match[2]
+            by_name[name] = Component(
                 name=name,
-                version=match[2],
+                version=version,
                 role=Role.TOOL,
-                licence=licences.get(f"{name}=={match[2]}", ""),
-                purl=f"pkg:pypi/{name}@{match[2]}",
+                licence=licences.get(f"{name}=={version}", ""),
+                purl=f"pkg:pypi/{name}@{version}",
                 hashes=tuple(sorted(_HASH.findall(line))),
             )
-    yield from (found[name] for name in sorted(found))
+    yield from (by_name[name] for name in sorted(by_name))

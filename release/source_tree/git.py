@@ -80,12 +80,12 @@ def reverts(newest_first: Sequence[Change]) -> dict[str, set[str]]:
     the result is {C: {B}}.
     """
     listed = {commit.id for commit in newest_first}
-    found: dict[str, set[str]] = {}
+    undone_by: dict[str, set[str]] = {}
     for commit in newest_first:
         undone = listed.intersection(_REVERTS.findall(commit.message))
-        if undone and not any(commit.id in others for others in found.values()):
-            found[commit.id] = undone
-    return found
+        if undone and not any(commit.id in others for others in undone_by.values()):
+            undone_by[commit.id] = undone
+    return undone_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,17 +179,15 @@ class WorkTree:
         # An entry is two letters of status, a space, and the path.
         shown = {os.fsdecode(entry[3:]) for entry in listed}
         hidden = [path for path in paths if path not in shown]
-        given = "\0".join(hidden).encode("utf-8", "surrogateescape")
+        stdin = "\0".join(hidden).encode("utf-8", "surrogateescape")
         args = ("check-ignore", "--verbose", "-z", "--stdin")
-        fields = self._run([*self._base_argv(), *args], stdin=given, check=False).stdout.split(
-            b"\0"
-        )
+        matches = self._run([*self._base_argv(), *args], stdin=stdin, check=False).stdout
         # Each match has four fields: the ignore file, its line number, the pattern and the path.
-        texts = [os.fsdecode(field) for field in fields]
+        fields = [os.fsdecode(field) for field in matches.split(b"\0")]
         rules = {
             path: f"the file is ignored by line {line} of {file}: "
             f"run git add --force {shlex.quote(path)}, or remove it"
-            for file, line, path in zip(texts[0::4], texts[1::4], texts[3::4], strict=False)
+            for file, line, path in zip(fields[0::4], fields[1::4], fields[3::4], strict=False)
         }
         other = "your git configuration hides this change from git status; cut from a fresh clone"
         return {path: rules.get(path, other) for path in hidden}
@@ -278,25 +276,19 @@ class WorkTree:
         fields = self._git("rev-list", *args, span, "--").decode("utf-8", "replace").split("\0")
         # Each commit has five fields: rev-list's own header, and the four of the format.
         commits = fields[1::5]
-        paths: dict[str, list[str]] = {commit: [] for commit in commits}
-        # The output has a commit's ID, then the paths that it changes, then the next ID.
-        current: list[str] = []
-        for name in map(os.fsdecode, self._diffs(commits, "--name-only", "-z").split(b"\0")):
-            if name in paths:
-                current = paths[name]
-            elif name:
-                current.append(name)
+        paths = self._changed_paths(commits)
         rows = zip(commits, fields[2::5], fields[3::5], fields[4::5], strict=True)
         return tuple(
-            Change(name, int(time), text, tuple(paths[name]), tuple(parents.split()))
-            for name, time, parents, text in rows
+            Change(commit, int(time), message, tuple(paths[commit]), tuple(parents.split()))
+            for commit, time, parents, message in rows
         )
 
     def read_files(self, commit: str, *paths: Path) -> dict[Path, bytes]:
         """Return the content of the files at or below some paths of a commit. Raises GitError."""
         listed = self._git("ls-tree", "-r", "-z", commit, "--", *map(str, paths))
+        # An entry is `MODE blob ID`, a tab, and the path.
         entries = [entry.split(b"\t", 1) for entry in listed.split(b"\0") if b" blob " in entry]
-        ids = b"".join(about.split()[2] + b"\n" for about, _ in entries)
+        ids = b"".join(header.split()[2] + b"\n" for header, _ in entries)
         batch = io.BytesIO(self._run([*self._base_argv(), "cat-file", "--batch"], stdin=ids).stdout)
         files = {}
         for _, name in entries:
@@ -345,9 +337,8 @@ class WorkTree:
 
     def switch(self, branch: str, start: str = "") -> None:
         """Check out a branch. With `start`, create it at that commit. Raises GitError."""
-        self._git(
-            "switch", "--quiet", "--no-guess", *(("-c", branch, start) if start else (branch,))
-        )
+        target = ("-c", branch, start) if start else (branch,)
+        self._git("switch", "--quiet", "--no-guess", *target)
 
     def delete_branch(self, branch: str) -> None:
         """Delete a branch, merged or not. Raises GitError."""
@@ -445,8 +436,9 @@ class WorkTree:
         """Fetch a commit and its ancestors from `source` and return its ID. Raises GitError."""
         serve = shlex.join(["git", *_SAFE_DIRECTORY, "upload-pack"])
         # SSH servers accept only the standard upload-pack command.
-        local = str(source).startswith(("/", "file://"))
-        args = ("fetch", "--quiet", "--no-tags", *(("--upload-pack", serve) if local else ()))
+        is_local = str(source).startswith(("/", "file://"))
+        upload_pack = ("--upload-pack", serve) if is_local else ()
+        args = ("fetch", "--quiet", "--no-tags", *upload_pack)
         self._git(
             "-c", "protocol.version=2", *args, "--", str(source), commit, output=Output.INTERACTIVE
         )
@@ -513,6 +505,18 @@ class WorkTree:
             self._run([*copy._base_argv(), *_CONFIG_OVERRIDES, *args], env=no_user_config)
         return copy
 
+    def _changed_paths(self, commits: Sequence[str]) -> dict[str, list[str]]:
+        """Return the paths that each commit changes."""
+        paths: dict[str, list[str]] = {commit: [] for commit in commits}
+        # The output has a commit's ID, then the paths that it changes, then the next ID.
+        current: list[str] = []
+        for word in map(os.fsdecode, self._diffs(commits, "--name-only", "-z").split(b"\0")):
+            if word in paths:
+                current = paths[word]
+            elif word:
+                current.append(word)
+        return paths
+
     def _diffs(self, commits: Sequence[str], *options: str) -> bytes:
         """Return the ID and the diff of each commit that changes anything."""
         args = ("diff-tree", "--stdin", "-r", "--root", "--no-renames", *options)
@@ -566,7 +570,9 @@ class WorkTree:
         timeout: float | None = None,
     ) -> Completed:
         base = {
-            name: v for name, v in os.environ.items() if not _REPOSITORY_VARIABLES.fullmatch(name)
+            name: value
+            for name, value in os.environ.items()
+            if not _REPOSITORY_VARIABLES.fullmatch(name)
         }
         base["GIT_NO_REPLACE_OBJECTS"] = "1"
         if output is Output.CAPTURE:

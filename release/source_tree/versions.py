@@ -49,7 +49,10 @@ def line_of(channel: str) -> str:
 def require_channel(tree: VersionFile, channel: str) -> None:
     """Raise VersionTakenError if the tree has moved past a channel. Alpha starts a new line."""
     branch = branch_of(channel)
-    if 0 < branch < tree.version.branch or (branch and tree.line not in ("", channel)):
+    if branch == 0:  # Alpha.
+        return
+    is_on_other_line = tree.line not in ("", channel)
+    if branch < tree.version.branch or is_on_other_line:
         raise VersionTakenError(
             f"the tree is at {tree.channel} version {tree.version} and cannot go back to {channel}",
             "check out the release branch that you want to continue",
@@ -76,8 +79,9 @@ def next_version(
     same_line = (current.build, current.branch) == (build, branch)
     version = current if same_line else Version(build, branch, 0)
     # A free number below a published one would sort before that release.
-    taken = (each.patch for each in published if (each.build, each.branch) == (build, branch))
-    return replace(version, patch=max(version.patch, max(taken, default=-1) + 1))
+    taken = (other.patch for other in published if (other.build, other.branch) == (build, branch))
+    next_patch = max(taken, default=-1) + 1
+    return replace(version, patch=max(version.patch, next_patch))
 
 
 def check_requested(
@@ -147,8 +151,10 @@ def with_version(text: str, version: Version, line: str = "") -> str:
     ):
         text = re.sub(rf"^{key}\s*=\s*\d+", f"{key} = {number}", text, count=1, flags=re.MULTILINE)
     if f'\nline = "{line}"' not in text:
+        # Remove the old setting with its comment, and append the new one.
         text = re.sub(rf"^(\n{_LINE_COMMENT}\n)?line\s*=.*\n?", "", text, flags=re.MULTILINE)
-        text = f'{text.rstrip()}\n\n{_LINE_COMMENT}\nline = "{line}"\n' if line else text
+        if line:
+            text = f'{text.rstrip()}\n\n{_LINE_COMMENT}\nline = "{line}"\n'
     after = parse_version_file(text, str(FILE))
     if (after.version, after.line) != (version, line):
         raise VersionError(

@@ -174,6 +174,7 @@ def _lacks_only_checks(
     """
     if standing_failures(request.facts.results or {}):
         return False
+    # With `results=None`, the rules count each check that this checkout can run as passed.
     unchecked = replace(request, facts=replace(request.facts, results=None))
     try:
         return repository.preview(state, unchecked, now).record is not None
@@ -185,8 +186,10 @@ def find_source(repository: Repository, version: Version, destination: str) -> s
     """Return the most stable other channel that has a release. Raises RefusedError."""
     state = repository.state()
     names = [name for name in state.channel_names() if name != destination] if state else []
-    # The brand's own channels come last, and serve only if no built-in one has the release.
-    for name in sorted(names, key=lambda name: -CHANNELS.index(name) if name in CHANNELS else 1):
+    # The order is stable, beta, alpha, and then the brand's own channels.
+    built_in = [name for name in reversed(CHANNELS) if name in names]
+    own = [name for name in names if name not in CHANNELS]
+    for name in (*built_in, *own):
         channel = state.channel(name) if state else None
         if channel and channel.offer(version):
             return name
@@ -252,7 +255,8 @@ def _find(
 
 
 def _require_own_line(manifest: Manifest, destination: str) -> None:
-    if (line := str(manifest.fields.get(LINE, ""))) not in ("", destination):
+    line = str(manifest.fields.get(LINE, ""))
+    if line not in ("", destination):
         raise RefusedError(
             f"{manifest.version} was cut for {line}, so machines installed from {destination} "
             f"would follow {line}",
@@ -274,7 +278,8 @@ def _run_skipped_checks(
     requires. A check that has a finding there has a signed result or a waiver, and is not run. The
     exception is `keys`, which refuses publicly known test keys: it cannot be waived.
     """
-    settled = {finding.name for finding in record.findings} - {KEYS.name} if record else set()
+    findings = record.findings if record else ()
+    settled = {finding.name for finding in findings} - {KEYS.name}
     with tempfile.TemporaryDirectory(prefix="promote-") as scratch:
         files = _PublishedFiles(
             directory=Path(scratch, "files"),

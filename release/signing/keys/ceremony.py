@@ -177,6 +177,7 @@ def same_content(one: Metadata[Root] | Metadata[Targets], other: object) -> bool
 
 
 def _content(signed: Root | Targets) -> dict[str, object]:
+    """Return the fields to compare, with each key's labels in the key, wherever they are stored."""
     fields: dict[str, object] = signed.to_dict()
     for name in ("version", "expires", KEY_LABELS):
         fields.pop(name, None)
@@ -194,16 +195,16 @@ def signatures(
     `names` maps key IDs to key names.
     """
     role = document.signed.type
-    found = []
+    statuses = []
     for root in roots:
         result = root.get_verification_result(role, document.signed_bytes, document.signatures)
         signed, unsigned = (
-            tuple(sorted(names.get(keyid, keyid[:12]) for keyid in each))
-            for each in (result.signed, result.unsigned)
+            tuple(sorted(names.get(keyid, keyid[:12]) for keyid in keyids))
+            for keyids in (result.signed, result.unsigned)
         )
-        by = f"{role} keys of root {root.version}"
-        found.append(SignatureStatus(by, signed, unsigned, result.threshold))
-    return tuple(found)
+        key_set = f"{role} keys of root {root.version}"
+        statuses.append(SignatureStatus(key_set, signed, unsigned, result.threshold))
+    return tuple(statuses)
 
 
 def sign(document: Document, signers: Sequence[Signer]) -> None:

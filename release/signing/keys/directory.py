@@ -144,12 +144,12 @@ class KeyDirectory:
         For example, `file:private/root-1.pem` becomes `file:/media/usb/root-1.pem`. An entry stays
         as it is if its key is not a file, or `folder` lacks that file.
         """
-        found = []
+        moved = []
         for entry in entries:
             path = folder.absolute() / Path(entry.uri.removeprefix("file:")).name
             is_there = entry.uri.startswith("file:") and path.is_file()
-            found.append(replace(entry, uri=f"file:{path}") if is_there else entry)
-        return found
+            moved.append(replace(entry, uri=f"file:{path}") if is_there else entry)
+        return moved
 
     def signers(self, role: str) -> list[Signer]:
         """Return the signers for all keys of a role that are available here.
@@ -157,24 +157,25 @@ class KeyDirectory:
         Raises:
             ThresholdError: fewer keys are available than the role's threshold.
         """
-        found = []
+        available = []
         reasons = []
         for entry in self.keyring.keys_for(role):
             try:
                 signer = self.signer(entry)
                 check_access(signer)
-                found.append(signer)
+                available.append(signer)
             except ServiceError as error:
                 reasons.append("; ".join(filter(None, (error.message, error.hint))))
             except WrongKeyError as error:
                 reasons.append(error.message)
         threshold = self.keyring.threshold(role)
-        if len(found) < threshold:
+        if len(available) < threshold:
             raise ThresholdError(
-                f"{role} requires {threshold} signatures, but only {len(found)} keys are available",
+                f"{role} requires {threshold} signatures, "
+                f"but only {len(available)} keys are available",
                 "; ".join(reasons),
             )
-        return found
+        return available
 
     def require_threshold(self, role: str) -> None:
         """Check that the available keys meet the role's threshold in the signed metadata.
@@ -186,9 +187,12 @@ class KeyDirectory:
         roles: dict[str, Role] = dict(self.complete_roots()[-1].signed.roles)
         if delegations := self.complete_targets().signed.delegations:
             roles |= delegations.roles or {}
-        found = {signer.public_key.keyid for signer in self.signers(role)}
+        available_ids = {signer.public_key.keyid for signer in self.signers(role)}
         signed_role = roles.get(role)
-        if signed_role is None or len(found & set(signed_role.keyids)) < signed_role.threshold:
+        if (
+            signed_role is None
+            or len(available_ids & set(signed_role.keyids)) < signed_role.threshold
+        ):
             raise self.mismatch(role)
 
     def roots(self) -> list[Metadata[Root]]:
@@ -238,12 +242,12 @@ class KeyDirectory:
         Raises:
             KeysError: a file is missing or damaged.
         """
-        found = {}
+        contents = {}
         targets = self.complete_targets()
         # If the repository's targets are the ones in force, the key files come from there too.
-        published = (
-            self._published if self._published and self._published.targets is targets else None
-        )
+        published = None
+        if self._published and self._published.targets is targets:
+            published = self._published
         for path, target in targets.signed.targets.items():
             file = self.path / path
             try:
@@ -251,8 +255,8 @@ class KeyDirectory:
                 target.verify_length_and_hashes(data)
             except (OSError, RepositoryError) as error:
                 raise KeysError(f"{file} is missing or damaged", "restore it") from error
-            found[file.name] = data
-        return found
+            contents[file.name] = data
+        return contents
 
     def public_keys(self, *roles: str) -> list[bytes]:
         """Return the PEM files that the signed targets metadata lists for these roles.
@@ -317,25 +321,18 @@ class KeyDirectory:
 
     def drafts(self) -> tuple[MetadataDraft, ...]:
         """Return the signature status of the newest root and the newest targets metadata."""
-        found = []
+        drafts = []
         roots = self.roots()
         if roots:
             verifying_roots = [root.signed for root in roots[-2:]]
-            found.append(
-                _draft(
-                    roots[-1], signatures(roots[-1], verifying_roots, self._names(verifying_roots))
-                )
-            )
+            statuses = signatures(roots[-1], verifying_roots, self._names(verifying_roots))
+            drafts.append(_draft(roots[-1], statuses))
         all_targets = self._targets()
         if all_targets and roots:
             verifying_roots = [roots[-1].signed]
-            found.append(
-                _draft(
-                    all_targets[-1],
-                    signatures(all_targets[-1], verifying_roots, self._names(verifying_roots)),
-                )
-            )
-        return tuple(found)
+            statuses = signatures(all_targets[-1], verifying_roots, self._names(verifying_roots))
+            drafts.append(_draft(all_targets[-1], statuses))
+        return tuple(drafts)
 
     def sign(self, entries: Iterable[KeyEntry]) -> tuple[MetadataDraft, ...]:
         """Sign the newest root and targets metadata, each with the given keys of its role.
@@ -378,7 +375,7 @@ class KeyDirectory:
         return [
             key
             for key in self.keyring.keys
-            if key.uri and not {"root", "targets"}.isdisjoint(key.roles)
+            if key.uri and ("root" in key.roles or "targets" in key.roles)
         ]
 
     def known_keys(self) -> dict[str, Key]:
@@ -430,14 +427,14 @@ class KeyDirectory:
 
     def _paths(self, role: str) -> list[Path]:
         """Return the files of `root` or `targets`, oldest first. Raises KeysError at a gap."""
-        found = {}
+        by_version = {}
         for path in self.path.iterdir():
             match = _VERSIONED.fullmatch(path.name)
             if match and match["role"] == role:
-                found[int(match["version"])] = path
-        if sorted(found) != list(range(1, len(found) + 1)):
+                by_version[int(match["version"])] = path
+        if sorted(by_version) != list(range(1, len(by_version) + 1)):
             raise KeysError(f"{self.path}: a version of {role} is missing", "restore it")
-        return [found[number] for number in sorted(found)]
+        return [by_version[number] for number in sorted(by_version)]
 
     def _load(self, path: Path, kind: type[_Document]) -> Metadata[_Document]:
         try:
@@ -501,21 +498,21 @@ def _named(key: Key, name: str) -> Key:
 
 
 def _draft(
-    document: Metadata[Root] | Metadata[Targets], found: tuple[SignatureStatus, ...]
+    document: Metadata[Root] | Metadata[Targets], statuses: tuple[SignatureStatus, ...]
 ) -> MetadataDraft:
     signed = document.signed
-    return MetadataDraft(signed.type, signed.version, signed.expires, found)
+    return MetadataDraft(signed.type, signed.version, signed.expires, statuses)
 
 
 def _complete(roots: Sequence[Metadata[Root]]) -> list[Metadata[Root]]:
     """Return the roots before the first root that misses its own or its predecessor's threshold."""
-    found: list[Metadata[Root]] = []
+    complete: list[Metadata[Root]] = []
     for root in roots:
-        verifying_roots = [signer.signed for signer in (*found[-1:], root)]
+        verifying_roots = [document.signed for document in (*complete[-1:], root)]
         if not all(status.complete for status in signatures(root, verifying_roots, {})):
             break
-        found.append(root)
-    return found
+        complete.append(root)
+    return complete
 
 
 def _accepts(root: Root, targets: Metadata[Targets]) -> bool:

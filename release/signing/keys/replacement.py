@@ -35,6 +35,7 @@ _NOT_ONLINE = frozenset({"root", "targets", REBUILDERS})
 _OUTLIVE = (ARTIFACTS, QUALIFIERS, REBUILDERS)
 """The roles whose old signatures stay in the repository, and must remain verifiable."""
 _HEADER = re.compile(r"(?m)^(?=[ \t]*\[)")
+"""Matches the position before each table of a TOML file."""
 _KEY_HEADER = re.compile(r"[ \t]*\[\[[ \t]*key[ \t]*\]\]")
 _FIELD = re.compile(r"(?m)^[ \t]*(name|uri|public)[ \t]*=.*\n")
 
@@ -89,23 +90,23 @@ def replace_keys(
     """
     _require_root_threshold(keys, entries)
     known = keys.known_keys()
-    taken = {*known, *(entry.name for entry in keys.keyring.keys)}
-    used = {key.keyval["public"].strip(): name for name, key in known.items()}
-    done = []
+    taken_names = {*known, *(entry.name for entry in keys.keyring.keys)}
+    names_by_public_key = {key.keyval["public"].strip(): name for name, key in known.items()}
+    replacements = []
     for old in entries:
-        name = next_name(old.name, taken)
-        taken.add(name)
+        name = next_name(old.name, taken_names)
+        taken_names.add(name)
         signer = _provide(uri.named(name) if is_prefix else uri, keys.path, log, create=is_prefix)
-        if other := used.get(signer.public_key.keyval["public"].strip()):
+        if other := names_by_public_key.get(signer.public_key.keyval["public"].strip()):
             raise KeysError(
                 f"{signer.key.uri} is the same key as {other}",
                 f"choose a new key; if you imported {other} there, change only its uri in {FILE}",
             )
         new = KeyEntry(name, old.roles, str(signer.key.uri))
-        done.append(Replacement(old, new, _retired(old, known.get(old.name))))
+        replacements.append(Replacement(old, new, _retired(old, known.get(old.name))))
     path = keys.path / FILE
-    rewrite(path, with_replacements(textfile.read(path, KeysError), done, str(path)))
-    return done
+    rewrite(path, with_replacements(textfile.read(path, KeysError), replacements, str(path)))
+    return replacements
 
 
 def replace_with_files(
@@ -114,23 +115,23 @@ def replace_with_files(
     """Replace keys with newly generated key files. Raises KeysError."""
     _require_root_threshold(keys, entries)
     known = keys.known_keys()
-    taken = {*known, *(entry.name for entry in keys.keyring.keys)}
+    taken_names = {*known, *(entry.name for entry in keys.keyring.keys)}
     folder = keys.path / PRIVATE
     folder.mkdir(mode=0o700, exist_ok=True)
     (folder / ".gitignore").write_text("*\n")
-    taken.update(path.stem for path in folder.iterdir())
-    done = []
+    taken_names.update(path.stem for path in folder.iterdir())
+    replacements = []
     for old in entries:
-        name = next_name(old.name, taken)
-        taken.add(name)
+        name = next_name(old.name, taken_names)
+        taken_names.add(name)
         generate(folder / f"{name}.pem", passphrase)
         retired = None if old.name in revoked else _retired(old, known.get(old.name))
-        done.append(
+        replacements.append(
             Replacement(old, KeyEntry(name, old.roles, f"file:{PRIVATE}/{name}.pem"), retired)
         )
     path = keys.path / FILE
-    rewrite(path, with_replacements(textfile.read(path, KeysError), done, str(path)))
-    return done
+    rewrite(path, with_replacements(textfile.read(path, KeysError), replacements, str(path)))
+    return replacements
 
 
 def retire(keys: KeyDirectory, names: Iterable[str]) -> None:
@@ -143,7 +144,8 @@ def retire(keys: KeyDirectory, names: Iterable[str]) -> None:
         if name not in paths or name in listed:
             message = f"{name} is not a removed key of {', '.join(_OUTLIVE)}"
             raise KeysError(message, f"first replace its entry in {FILE}")
-        entry = KeyEntry(name, (key_usage(signed[paths[name]])["usage"],), public=paths[name])
+        role = key_usage(signed[paths[name]])["usage"]
+        entry = KeyEntry(name, (role,), public=paths[name])
         if entry not in keys.keyring.keys:
             lines += entry.render()
     rewrite(keys.path / FILE, "\n".join(lines))
@@ -155,11 +157,11 @@ def with_replacements(text: str, replacements: Sequence[Replacement], where: str
     Raises:
         KeysError: the text is laid out in a way that cannot be edited.
     """
-    by_name = {each.old.name: each for each in replacements}
+    by_name = {replacement.old.name: replacement for replacement in replacements}
     before = parse_keyring(text, where)
-    keys = [new for old in before.keys for new in _successors(old, by_name)]
+    expected_keys = [new for old in before.keys for new in _successors(old, by_name)]
     edited = "".join(_edited(table, by_name) for table in _HEADER.split(f"{text.rstrip()}\n"))
-    if parse_keyring(edited, where) != dataclasses.replace(before, keys=tuple(keys)):
+    if parse_keyring(edited, where) != dataclasses.replace(before, keys=tuple(expected_keys)):
         raise KeysError(
             f"{where}: cannot edit the keys automatically",
             "write each key as a [[key]] table, with one setting on each line",
@@ -168,19 +170,24 @@ def with_replacements(text: str, replacements: Sequence[Replacement], where: str
 
 
 def _successors(old: KeyEntry, by_name: Mapping[str, Replacement]) -> list[KeyEntry]:
-    found = by_name.get(old.name)
-    return [old] if found is None else [each for each in (found.retired, found.new) if each]
+    """Return the entries that take the place of `old` in the keyring."""
+    replacement = by_name.get(old.name)
+    if replacement is None:
+        return [old]
+    return [entry for entry in (replacement.retired, replacement.new) if entry]
 
 
 def _edited(table: str, by_name: Mapping[str, Replacement]) -> str:
+    """Give a replaced key's table the new name and URI, and put the retired key before it."""
     if not _KEY_HEADER.match(table):
         return table
-    found = by_name.get(tomllib.loads(table)["key"][0]["name"])
-    if found is None:
+    replacement = by_name.get(tomllib.loads(table)["key"][0]["name"])
+    if replacement is None:
         return table
-    _, name, _, uri, _ = found.new.render()
-    table = _FIELD.sub(lambda line: f"{name if line[1] == 'name' else uri}\n", table)
-    return "\n".join([*(found.retired.render() if found.retired else ()), table])
+    _header, name_line, _roles, uri_line, _blank = replacement.new.render()
+    table = _FIELD.sub(lambda field: f"{name_line if field[1] == 'name' else uri_line}\n", table)
+    retired_lines = replacement.retired.render() if replacement.retired else []
+    return "\n".join([*retired_lines, table])
 
 
 def _provide(
@@ -207,7 +214,8 @@ def _require_root_threshold(keys: KeyDirectory, entries: Sequence[KeyEntry]) -> 
     role = root.roles["root"]
     current = {key.keyid for key in labelled_keys(root).values()} & set(role.keyids)
     kept = (entry.name for entry in keys.keyring.keys if entry not in entries)
-    if sum(name in known and known[name].keyid in current for name in kept) < role.threshold:
+    remaining = [name for name in kept if name in known and known[name].keyid in current]
+    if len(remaining) < role.threshold:
         raise KeysError(
             f"the next root needs {role.threshold} signatures of the current root keys, "
             "and fewer would remain in the keyring",

@@ -44,7 +44,8 @@ def roles_of(name: str) -> tuple[str, ...]:
 def next_name(name: str, taken: set[str]) -> str:
     """Return `stable-2` for `stable-1`. The metadata remembers names, so none is used twice."""
     stem = re.sub(r"-[0-9]+$", "", name)
-    return next(new for n in itertools.count(2) if (new := f"{stem}-{n}") not in taken)
+    candidates = (f"{stem}-{number}" for number in itertools.count(2))
+    return next(candidate for candidate in candidates if candidate not in taken)
 
 
 def make_test_keyring(policy: QualificationPolicy | None = None) -> Keyring:
@@ -80,7 +81,8 @@ def generate_keyring(
     names = [f"root-{number}" for number in range(1, roots + 1)]
     names += ["targets-1", "online-1", *(f"{channel}-1" for channel in (*CHANNELS, *lines))]
     names.append(f"{ARTIFACTS}-1")
-    names += [QUALIFIER] if policy else []
+    if policy:
+        names.append(QUALIFIER)
     uris = provide(names) if provide else {}
     entries = tuple(
         KeyEntry(name, roles_of(name), uris[name])
@@ -157,7 +159,7 @@ def require_key_directory(directory: Path) -> None:
         return
     for path in sorted(directory.iterdir()):
         known = path.name in (PRIVATE, KEYS) or path.suffix in (".pem", ".json", ".md")
-        if not known and path.name[0] != ".":
+        if not known and not path.name.startswith("."):
             raise KeysError(
                 f"{directory} is not a key directory: it contains {path.name}",
                 "choose an empty directory",
@@ -186,10 +188,10 @@ def discard_test_keys(directory: Path) -> bool:
     This does not check whose keys they are. The caller must first ask `has_own_keys`.
     """
     documents = [*directory.glob("*.root.json"), *directory.glob("*.targets.json")]
-    found = [*documents, *(directory / KEYS).glob("*.pem"), *directory.glob(FILE)]
-    for path in found:
+    paths = [*documents, *(directory / KEYS).glob("*.pem"), *directory.glob(FILE)]
+    for path in paths:
         path.unlink()
-    return bool(found)
+    return bool(paths)
 
 
 def write_keyring(directory: Path, keyring: Keyring) -> None:

@@ -16,7 +16,6 @@ may be of any type that TUF clients can verify.
 """
 
 import os
-import re
 import urllib.parse
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -248,6 +247,7 @@ def parse_token_uri(uri: str, prompt: Prompt) -> TokenUri:
         os.environ[_PKCS11_MODULE] = module
     elif _PKCS11_MODULE not in os.environ:
         raise KeysError(f"{uri}: no module-path", "add the path of the token's PKCS#11 library")
+    # Without pin-source, `variable` is empty, and the user is asked for the PIN.
     scheme, _, variable = attributes.get("pin-source", "env:").partition(":")
     if scheme != "env":
         raise KeysError(f"{uri}: unsupported pin-source", "use pin-source=env:NAME")
@@ -257,15 +257,16 @@ def parse_token_uri(uri: str, prompt: Prompt) -> TokenUri:
     def pin(_: str) -> str:
         if not variable:
             return prompt(f"PIN of {attributes.get('token', 'the token')}")
-        if not (found := os.environ.get(variable)):
+        if not (value := os.environ.get(variable)):
             # An empty PIN would count as a failed attempt, and tokens lock after a few of those.
             raise WrongKeyError(
                 f"environment variable {variable} does not contain a PIN", "set it first"
             )
-        return found
+        return value
 
-    identifier = attributes.get("id", "\x02")
-    return TokenUri(attributes.get("token"), int.from_bytes(identifier.encode("latin-1")), pin)
+    # `_attributes` has decoded each %XX to one Latin-1 character, so this restores the bytes.
+    id_bytes = attributes.get("id", "\x02").encode("latin-1")
+    return TokenUri(attributes.get("token"), int.from_bytes(id_bytes), pin)
 
 
 def _token_signer(uri: str, prompt: Prompt) -> Signer:
@@ -280,7 +281,7 @@ def _token_signer(uri: str, prompt: Prompt) -> Signer:
 
 
 def _attributes(text: str, separator: str) -> dict[str, str]:
-    pairs = (part.partition("=") for part in re.split(re.escape(separator), text) if part)
+    pairs = (part.partition("=") for part in text.split(separator) if part)
     return {name: urllib.parse.unquote(value, "latin-1") for name, _, value in pairs}
 
 

@@ -152,7 +152,11 @@ class Identity:
             raise BadSignatureError(f"{where}: {_line(error)}") from error
 
     def _expected(self, certificate: x509.Certificate) -> str:
-        """Return the certificate's identity if it is trusted, or else one that it lacks."""
+        """Return the identity that sigstore's policy, which knows no `/*`, is to require.
+
+        That is the certificate's own identity if it is trusted. Otherwise it is `self.identity`,
+        which the certificate then lacks, so that the verification fails.
+        """
         extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
         names = (name.value for name in extension.value if isinstance(name.value, str))
         patterns = (self.identity, *self.more_identities)

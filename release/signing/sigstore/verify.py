@@ -97,7 +97,7 @@ def keys_by_hint(pems: Iterable[bytes]) -> dict[str, ec.EllipticCurvePublicKey]:
     Raises:
         BundleError: one of the inputs is not an ECDSA public key.
     """
-    found = {}
+    keys = {}
     for pem in pems:
         try:
             key = load_pem_public_key(pem)
@@ -105,5 +105,5 @@ def keys_by_hint(pems: Iterable[bytes]) -> dict[str, ec.EllipticCurvePublicKey]:
             raise BundleError(f"not a public key in PEM: {error}") from error
         if not isinstance(key, ec.EllipticCurvePublicKey):
             raise BundleError("an artifact signing key must be ECDSA P-256")
-        found[key_hint(key)] = key
-    return found
+        keys[key_hint(key)] = key
+    return keys

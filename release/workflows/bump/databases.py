@@ -49,26 +49,28 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
     package that is removed, such as postgresql-15, and another that is added, such as
     postgresql-17.
     """
-    gone = []
-    new = []
+    removed_majors = []
+    added_majors = []
     for change in changes:
         name = change.name.partition(":")[0]  # Without a suffix such as `:arm64`.
-        if found := _POSTGRESQL.fullmatch(name):
-            major = found[1]
+        if match := _POSTGRESQL.fullmatch(name):
+            major = match[1]
             if not change.after:
-                gone.append(major)
+                removed_majors.append(major)
             elif not change.before:
-                new.append(major)
+                added_majors.append(major)
         elif name in _MAJOR_PARTS and change.before and change.after:
             before, after = (
                 _major(version, _MAJOR_PARTS[name]) for version in (change.before, change.after)
             )
             if before != after:
                 yield f"{name} goes from major version {before} to {after}: {_ADVICE}"
-    if gone and new:
+    if removed_majors and added_majors:
+        old = removed_majors[0]
+        new = added_majors[0]
         yield (
-            f"PostgreSQL goes from major version {gone[0]} to {new[0]}, which cannot open the old"
-            f" data: add postgresql-{gone[0]} to packages until all machines have run"
+            f"PostgreSQL goes from major version {old} to {new}, which cannot open the old"
+            f" data: add postgresql-{old} to packages until all machines have run"
             " pg_upgradecluster"
         )
 

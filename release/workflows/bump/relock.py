@@ -114,11 +114,10 @@ def plan(
         BumpError: a name is unknown or held, or the mirror is older than the lock.
         DebianError: the packages cannot be resolved, or one that is to be kept is unavailable.
     """
-    scopes = [
-        scope
-        for name in commands.architectures_of(commands.package_list_path(root))
-        if (scope := _Scope.of(root, brands, name, catalogue)).is_used or not frozen_base
-    ]
+    architectures = commands.architectures_of(commands.package_list_path(root))
+    scopes = [_Scope.of(root, brands, name, catalogue) for name in architectures]
+    if frozen_base:
+        scopes = [scope for scope in scopes if scope.is_used]
     names = _with_sources(only, scopes)
     current_holds = _holds_by_name(holds, scopes)
     kept_back: list[str] = []
@@ -126,7 +125,8 @@ def plan(
     required: dict[str, str] = {}
     for scope in scopes:
         named, also_required = _select(names, scope, built, frozen_base=frozen_base)
-        required = (also_required if scope.is_used else {}) | required
+        if scope.is_used:
+            required = also_required | required  # The first architecture's reason wins.
         # If a shipped package had to be updated on this architecture, treat it as named on the
         # following ones, so that it is updated there too.
         shipped = {package.name for package in scope.base.packages if sources.shipped_sets(package)}
@@ -200,15 +200,15 @@ def _kept_back(
     # Suppose that no brand is built for arm64, and the held version of a package is no longer
     # available for arm64. The hold is then ignored there, so that the update does not fail.
     gone = {} if scope.is_used else _unavailable_unused(scope, (), built)
-    found = {}
+    kept = {}
     for installation in scope.installations:
         for name, cause in hold.kept_back(holds, installation, newest).items():
             version = installation[name]["version"]
             offered = (newest(name) or installation[name])["version"]
             if name not in gone:
                 update = "" if offered == version else offered
-                found[name] = _KeptPackage(name, version, update, holds[cause])
-    return found
+                kept[name] = _KeptPackage(name, version, update, holds[cause])
+    return kept
 
 
 def _require_available(kept: Mapping[str, _KeptPackage], scope: _Scope) -> None:
@@ -278,7 +278,8 @@ class _Scope:
             local_files.add_to_store(lock.packages, brand.directory, catalogue.store)
         base = locks.load(commands.lock_path(root, name))
         with_modules = [brand for brand in users if name == NATIVE and module_lock.is_needed(brand)]
-        return cls(name, name == NATIVE or bool(users), base, own, catalogue, with_modules)
+        is_used = name == NATIVE or bool(users)
+        return cls(name, is_used, base, own, catalogue, with_modules)
 
     @property
     def catalogue(self) -> Catalogue:
@@ -323,7 +324,7 @@ def _relock(
         new_base = new_base.with_set_dates(base)
     base_path = commands.lock_path(root, architecture)
     relocked_base = Relocked(base_path, base, new_base, architecture, scope.is_used)
-    found = [relocked_base]
+    all_locks = [relocked_base]
     if not relocked_base.is_changed:
         new_base = base  # It will not be written, so the brands are resolved against the old lock.
     for brand, before in scope.own:
@@ -331,7 +332,7 @@ def _relock(
             root, brand, new_base, catalogue, staying(before.packages)
         )
         path = brand_packages.lock_path(brand, architecture)
-        found.append(
+        all_locks.append(
             Relocked(
                 path, before, resolved.lock, architecture, brand=brand, replaced=resolved.replaced
             )
@@ -339,8 +340,8 @@ def _relock(
     for brand in scope.with_modules:
         before = module_lock.load(brand)
         after = module_lock.resolve(root, brand, new_base, catalogue, staying(before.packages))
-        found.append(Relocked(brand.directory / module_lock.FILE, before, after))
-    return [relocked for relocked in found if relocked.is_changed]
+        all_locks.append(Relocked(brand.directory / module_lock.FILE, before, after))
+    return [relocked for relocked in all_locks if relocked.is_changed]
 
 
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
@@ -357,7 +358,8 @@ def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
 def record_installations(root: Path, store: Path, relocked: Sequence[Relocked]) -> list[str]:
     """Test-install the written locks of each brand. Return notes. Raises StrakeError."""
     notes = []
-    for brand in {lock.brand.id: lock.brand for lock in relocked if lock.brand}.values():
+    brands_by_id = {lock.brand.id: lock.brand for lock in relocked if lock.brand}
+    for brand in brands_by_id.values():
         names = brand_packages.debian_architectures(brand)
         written = {name: brand_packages.load_brand_lock(brand, name) for name in names}
         replaced = {name for lock in relocked if lock.brand is brand for name in lock.replaced}
@@ -373,9 +375,9 @@ def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
     Raises:
         BumpError: no architecture has a package or source of one of the names.
     """
-    installations = (
-        [installation for scope in scopes for installation in scope.installations] if names else []
-    )
+    if not names:
+        return set()
+    installations = [installation for scope in scopes for installation in scope.installations]
     for name in names:
         if all(
             hold.selected(name, installation, lambda _: None) is None
@@ -459,10 +461,8 @@ def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> 
         for package in scope.base.packages
         if not is_built or optional.issuperset(package.sets)
     ]
-    for brand, lock in (
-        *scope.own,
-        *((brand, module_lock.load(brand)) for brand in scope.with_modules),
-    ):
+    module_locks = [(brand, module_lock.load(brand)) for brand in scope.with_modules]
+    for brand, lock in (*scope.own, *module_locks):
         if brand.directory != built.directory:
             unused += lock.packages
     lost = set(unused) - scope.catalogue.available_controls(unused).keys()

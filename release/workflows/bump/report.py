@@ -83,22 +83,23 @@ class Report:
 
     def with_fixes(self, fixed: Callable[[str, str, str], Iterable[str]]) -> Report:
         """Add the CVEs that `fixed` returns for each entry of the changes' `sources`."""
-        known = {
-            source: tuple(fixed(*source)) for source in {s for c in self.changes for s in c.sources}
-        }
+        changed_sources = {source for change in self.changes for source in change.sources}
+        fixes_by_source = {source: tuple(fixed(*source)) for source in changed_sources}
 
-        def fixes(change: PackageChange) -> tuple[str, ...]:
-            return tuple(
-                sorted(set(change.fixes).union(*(known[source] for source in change.sources)))
-            )
+        def completed(change: PackageChange) -> PackageChange:
+            fixes = set(change.fixes)
+            for source in change.sources:
+                fixes.update(fixes_by_source[source])
+            return replace(change, fixes=tuple(sorted(fixes)))
 
-        return replace(self, changes=tuple(replace(c, fixes=fixes(c)) for c in self.changes))
+        return replace(self, changes=tuple(completed(change) for change in self.changes))
 
     def subject(self) -> str:
         """Return the subject of the commit."""
         updated = [change for change in self.changes if _is_update(change)]
         names = sorted({change.source for change in updated})
-        if names and len(text := f"Update {', '.join(names)}") <= _WIDTH:
+        text = f"Update {', '.join(names)}"
+        if names and len(text) <= _WIDTH:
             return text
         return f"Update {counted(len(self.changes), 'Debian package')}"
 
@@ -118,7 +119,7 @@ class Report:
             "Changed maintainer scripts, which the build runs only for a brand's packages": [
                 f"{change.name}: {', '.join(change.scripts or ['the old package is gone'])}"
                 for change in self.changes
-                if change.scripts != {}
+                if change.scripts is None or change.scripts
             ],
             "Holds": list(map(str, self.holds)),
             "Kept back": list(self.kept_back),
@@ -129,23 +130,24 @@ class Report:
             for title, lines in sections.items()
             if lines
         ]
-        for change in self.changes if diffs else ():
-            for diff in (change.scripts or {}).values():
-                parts.append("\n".join(map(printable, diff.expandtabs().split("\n"))))
+        if diffs:
+            for change in self.changes:
+                for diff in (change.scripts or {}).values():
+                    parts.append("\n".join(map(printable, diff.expandtabs().split("\n"))))
         return "\n\n".join(parts)
 
 
 def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
     """Download the changed packages and compare them with the old ones. Raises DebianError."""
-    found: dict[tuple[str, str, str], PackageChange] = {}
+    by_key: dict[tuple[str, str, str], PackageChange] = {}
     for relocked in (lock for lock in plan.locks if lock.is_used):
-        own = catalogue.for_architecture(relocked.architecture)
+        arch_catalogue = catalogue.for_architecture(relocked.architecture)
         old = {package.name: package for package in relocked.before.packages}
         new = {package.name: package for package in relocked.after.packages}
         pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
         pairs = [(was, now) for was, now in pairs if _differ(was, now)]
-        paths = _download(pairs, own)
-        controls = own.controls(new.values())
+        paths = _download(pairs, arch_catalogue)
+        controls = arch_catalogue.controls(new.values())
         for was, now in pairs:
             if now is None:
                 assert was is not None
@@ -162,11 +164,11 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
                 change = _compare(was, now, paths, controls, plan.required.get(now.name, ""))
             key = change.name, change.before, change.after
             # The locks of x86-64 come first. A change that they have too is listed only once.
-            if relocked.architecture != NATIVE and key not in found:
+            if relocked.architecture != NATIVE and key not in by_key:
                 change = replace(change, name=f"{change.name}:{relocked.architecture}")
                 key = change.name, change.before, change.after
-            found.setdefault(key, change)
-    return tuple(found[key] for key in sorted(found))
+            by_key.setdefault(key, change)
+    return tuple(by_key[key] for key in sorted(by_key))
 
 
 def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
@@ -175,7 +177,9 @@ def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
     `was` is the package in the old lock, and `now` in the new one. Either is None where it is
     absent.
     """
-    return not (was and now and was.sha256 == now.sha256 and set(now.sets) <= set(was.sets))
+    if was is None or now is None:
+        return True
+    return was.sha256 != now.sha256 or not set(now.sets) <= set(was.sets)
 
 
 def _download(
@@ -233,7 +237,7 @@ def _compare(
     old_control: Mapping[str, str] = {"package": source.name, "version": was.version}
     if was.sha256 in paths:
         old_control = Deb(paths[was.sha256]).control()
-    changelog = debs.describe({now.name: paths[now.sha256]}, 1)[now.name].changes
+    changelog = debs.describe({now.name: paths[now.sha256]}, jobs=1)[now.name].changes
     return replace(
         change,
         sources=tuple(_changed_sources(old_control, controls[now])),
@@ -303,9 +307,9 @@ def _is_update(change: PackageChange) -> bool:
 
     A listed package with the same version and no new set can only have got another file.
     """
-    return bool(change.before and change.after) and (
-        change.before != change.after or not change.new_in
-    )
+    if not change.before or not change.after:
+        return False
+    return change.before != change.after or not change.new_in
 
 
 def _update_line(change: PackageChange) -> str:
@@ -318,12 +322,13 @@ def _new_line(change: PackageChange) -> str:
     return f"{change.name} {change.after} in {', '.join(change.new_in)}{users}"
 
 
-def _fix_lines(found: Iterable[PackageChange]) -> Iterator[str]:
+def _fix_lines(package_changes: Iterable[PackageChange]) -> Iterator[str]:
     fixes: dict[str, dict[str, None]] = {}
-    for change in found:
+    for change in package_changes:
         fixes.setdefault(change.source, {}).update(dict.fromkeys(change.fixes))
-    for source in sorted(filter(fixes.get, fixes)):
-        yield f"{source}: {', '.join(fixes[source])}"
+    for source in sorted(fixes):
+        if fixes[source]:
+            yield f"{source}: {', '.join(fixes[source])}"
 
 
 def _wrapped(line: str) -> str:

@@ -38,17 +38,17 @@ def updated(
     except tomllib.TOMLDecodeError as error:
         raise BumpError(f"{FILE}: {error}", "correct the file") from error
     packages = {
-        each.name: each
+        package.name: package
         for lock in reversed(locks)
-        for each in lock.packages
-        if _SETS.intersection(each.sets) and not _KERNEL.fullmatch(each.name)
+        for package in lock.packages
+        if _SETS.intersection(package.sets) and not _KERNEL.fullmatch(package.name)
     }
     reviewed = {*groups.get("routine", ()), *groups.get("replaced", ())}
-    plain = set(groups.get("no_script", ()))
+    still_without_scripts = set(groups.get("no_script", ())).difference(changed)
     unread = [
         name
-        for name, each in packages.items()
-        if name not in reviewed and (name in changed or name not in plain) and has_scripts(each)
+        for name, package in packages.items()
+        if name not in reviewed and name not in still_without_scripts and has_scripts(package)
     ]
     if unread:
         raise BumpError(
@@ -64,6 +64,7 @@ def updated(
         if names != set(groups.get(key, ())):
             text = _with_list(text, key, names)
     for name in set(groups.get("replaced", ())) - packages.keys():
+        # Remove its line, such as `"libc-bin" = "TEXT"`, from the table [replaced].
         text = re.sub(rf'(?m)^"?{re.escape(name)}"? *= *".*"\n?', "", text)
     return text
 

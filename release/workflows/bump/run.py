@@ -79,7 +79,7 @@ class SideEffects:
     catalogue: Callable[[Path], Catalogue]
     check: Callable[[Path, Brand], None]
     log: Callable[[str], None]
-    complete: Callable[[Report], Report] = lambda found: found
+    complete: Callable[[Report], Report] = lambda unchanged: unchanged
     show: Callable[[Report], None] = lambda _: None
 
 
@@ -185,18 +185,18 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     )
     notes = relock.record_installations(clone.root, request.store, plan.locks)
     warnings |= dict.fromkeys((*databases.major_versions(changes), *notes))
-    found = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
-    effects.show(found)
+    update_report = effects.complete(Report(changes, tuple(warnings), all_holds, plan.kept_back))
+    effects.show(update_report)
     is_base_changed = any(
         new_lock.path == commands.lock_path(clone.root, new_lock.architecture)
         for new_lock in plan.locks
     )
     if is_base_changed and (clone.root / reviews.FILE).exists():
-        _update_reviews(clone.root, found, catalogue)
-    return found
+        _update_reviews(clone.root, update_report, catalogue)
+    return update_report
 
 
-def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
+def _update_reviews(root: Path, update_report: Report, catalogue: Catalogue) -> None:
     """Update `reviews.FILE` for the new locks of the base, which all brands share."""
 
     def has_scripts(package: LockedPackage) -> bool:
@@ -208,13 +208,13 @@ def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
     locked = [lock.load(commands.lock_path(root, name)) for name in names]
     before = textfile.read(path)
     # A change's name may have an architecture, as in `openssl:arm64`.
-    changed = {change.name.partition(":")[0] for change in found.changes}
+    changed = {change.name.partition(":")[0] for change in update_report.changes}
     if (after := reviews.updated(before, locked, changed, has_scripts)) != before:
         settings.rewrite(path, after)
 
 
 def _commit(
-    tree: WorkTree, clone: WorkTree, head: str, reviewed: bytes | None, found: Report
+    tree: WorkTree, clone: WorkTree, head: str, reviewed: bytes | None, update_report: Report
 ) -> None:
     """Copy the clone's changes into the tree and commit them. On failure, restore the files.
 
@@ -232,16 +232,19 @@ def _commit(
             "the work tree changed during the update, so nothing was committed",
             "run the command again; it reuses the results of the build",
         )
-    body = found.text()
+    body = update_report.text()
     if len(body.encode()) > _MESSAGE_BYTES:
         # List at most 100 security fixes for each package, and then cut off what is still too long.
-        short = tuple(replace(change, fixes=change.fixes[:100]) for change in found.changes)
-        body = replace(found, changes=short).text()[:_MESSAGE_BYTES] + "\n\nThis list is shortened."
+        short = tuple(replace(change, fixes=change.fixes[:100]) for change in update_report.changes)
+        body = (
+            replace(update_report, changes=short).text()[:_MESSAGE_BYTES]
+            + "\n\nThis list is shortened."
+        )
     try:
         for path in paths:
             (tree.root / path).parent.mkdir(parents=True, exist_ok=True)
             files.write(tree.root / path, (clone.root / path).read_bytes())
-        tree.commit(f"{found.subject()}\n\n{body}", *paths)
+        tree.commit(f"{update_report.subject()}\n\n{body}", *paths)
     except BaseException:
         with suppress(GitError):
             # If HEAD has moved, the commit was made before the interruption, and stays.

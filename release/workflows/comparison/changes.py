@@ -69,16 +69,19 @@ def corrected_notes(
     try:
         start = _commit_of(guard, state, name, since) if since else ""
         end = _commit_of(guard, state, name, version)
-        if not all(commit and checkout.find(commit) for commit in {end, start if since else end}):
+        needed = {end, start} if since else {end}
+        if not all(commit and checkout.find(commit) for commit in needed):
             return recorded
-        afterwards = checkout.built.changes(f"{end}..HEAD")
-        if not any(f"/{written_notes.DIRECTORY}/" in path for c in afterwards for path in c.paths):
+        later_commits = checkout.built.changes(f"{end}..HEAD")
+        changed_paths = (path for commit in later_commits for path in commit.paths)
+        if not any(f"/{written_notes.DIRECTORY}/" in path for path in changed_paths):
             return recorded
         written_notes.require_publishable(brand.directory)
         text = notes.written_text(checkout.built, brand, start, end, (since, version))
         if text == recorded.text:
             return recorded
-        if why := "" if checkout.hotfix_channel() else checkout.why_not_current():
+        why = "" if checkout.hotfix_channel() else checkout.why_not_current()
+        if why:
             guard.log(f"the notes of {version} stay as they are, because this checkout {why}")
             return recorded
         guard.log(f"the notes of {version} in {name} are corrected")
@@ -93,8 +96,8 @@ def _commit_of(guard: Guard, state: State, name: str, version: Version) -> str:
     channel = state.channel(name)
     if channel and (offer := channel.offer(version)):
         return guard.published(state, name, offer).commit
-    found = contents.of_withdrawn(guard.store, state, name, version)
-    return found.commit if found else guard.tagged_commit(version)
+    withdrawn = contents.of_withdrawn(guard.store, state, name, version)
+    return withdrawn.commit if withdrawn else guard.tagged_commit(version)
 
 
 def _previous(guard: Guard, state: State, name: str, version: Version) -> Contents | None:
@@ -117,8 +120,8 @@ def _previous(guard: Guard, state: State, name: str, version: Version) -> Conten
         return Contents(start.version, guard.tagged_commit(start.version))
     if withdrawn := [gone.version for gone in channel.withdrawn if gone.version < version]:
         oldest = min(withdrawn)
-        found = contents.of_withdrawn(guard.store, state, name, oldest)
-        return found or Contents(oldest, guard.tagged_commit(oldest))
+        release = contents.of_withdrawn(guard.store, state, name, oldest)
+        return release or Contents(oldest, guard.tagged_commit(oldest))
     return None
 
 
@@ -127,7 +130,7 @@ def _source_changes(
 ) -> tuple[SourceChanges, tuple[str, ...]]:
     """Return the changes in git, and a remark for the notes if the history is not available."""
     checkout = guard.checkout
-    versions = old.version if old else None, new.version
+    versions = (old.version if old else None, new.version)
     commits = [release.commit for release in (old, new) if release]
     with suppress(StrakeError):
         if all(commit and checkout.find(commit, fetch=guard.fetch) for commit in commits):
@@ -136,12 +139,9 @@ def _source_changes(
     # A commit is missing or cannot be read. Try to get at least the notes that the vendor has
     # written, which need only the new commit.
     text = ""
-    with suppress(StrakeError):
-        text = (
-            notes.written_text(checkout.built, brand, "", new.commit, versions)
-            if new.commit
-            else ""
-        )
+    if new.commit:
+        with suppress(StrakeError):
+            text = notes.written_text(checkout.built, brand, "", new.commit, versions)
     return SourceChanges(text, is_known=False), ("The history of the sources was not available.",)
 
 

@@ -48,8 +48,8 @@ def in_locks(
             if not commit or not guard.checkout.find(commit):
                 continue
             new = _locked(guard, brand, version, "HEAD")
-            found = lost_packages(_locked(guard, brand, old, commit), new)
-            yield from guard.as_losses(found, channel, old, new)
+            lost = lost_packages(_locked(guard, brand, old, commit), new)
+            yield from guard.as_losses(lost, channel, old, new)
 
 
 def _locked(guard: Guard, brand: Brand, version: Version, commit: str) -> Contents:

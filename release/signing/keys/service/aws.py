@@ -48,22 +48,22 @@ class KmsKey:
 
     def public_key(self) -> bytes:
         """Return the public key. From now on the key's ARN is used, since an alias can move."""
-        found = self._call("get_public_key", KeyId=self._key)
-        if found.get("KeyUsage") != "SIGN_VERIFY":
+        reply = self._call("get_public_key", KeyId=self._key)
+        if reply.get("KeyUsage") != "SIGN_VERIFY":
             raise ServiceError(f"{self._uri} is not a key for signing", "its usage must be to sign")
-        self._key = found["KeyId"]
-        return bytes(found["PublicKey"])
+        self._key = reply["KeyId"]
+        return bytes(reply["PublicKey"])
 
     def sign(self, digest: bytes, key_type: KeyType) -> bytes:
         """Sign a digest."""
-        found = self._call(
+        reply = self._call(
             "sign",
             KeyId=self._key,
             Message=digest,
             MessageType="DIGEST",
             SigningAlgorithm=_ALGORITHMS[key_type],
         )
-        return bytes(found.get("Signature", b""))
+        return bytes(reply.get("Signature", b""))
 
     def create(self, key_type: KeyType) -> None:
         """Create a key, and give it the URI's alias."""
@@ -87,7 +87,9 @@ class KmsKey:
         return replace(self._uri, path=self._key, parameters=parameters)
 
     def _call(self, operation: str, **arguments: object) -> Any:
-        for delay in NEW_KEY_DELAYS_S if self._key in _created else ():
+        """Call KMS. Retry for a while if it does not find a key that this process has created."""
+        delays = NEW_KEY_DELAYS_S if self._key in _created else ()
+        for delay in delays:
             with suppress(NoSuchKeyError):
                 return self._call_once(operation, **arguments)
             time.sleep(delay)
@@ -115,12 +117,15 @@ class KmsKey:
     def _client(self) -> Any:
         path = self._uri.path
         parameters = self._uri.parameters
+        # An ARN is like arn:aws:kms:REGION:ACCOUNT:key/ID.
         region = path.split(":")[3] if path.startswith("arn:") else parameters.get("region")
         if parameters.get("region", region) != region:
             raise ServiceError(f"{self._uri} names two regions", "remove the parameter region")
         region = region or os.environ.get("AWS_REGION") or None
         profile = parameters.get("profile")
-        settings = frozenset(each for each in os.environ.items() if each[0].startswith("AWS_"))
+        settings = frozenset(
+            (name, value) for name, value in os.environ.items() if name.startswith("AWS_")
+        )
         if (region, profile, settings) not in _clients:
             config = Config(connect_timeout=10, read_timeout=30, retries={"mode": "standard"})
             session = boto3.Session(profile_name=profile, region_name=region)

@@ -60,6 +60,7 @@ class CommandKey:
 
 def _decoded(output: bytes) -> bytes:
     """Decode output that is base64, as cloud command lines print it. Return any other as it is."""
+    # The URL-safe alphabet and missing padding are accepted too.
     text = b"".join(output.split()).replace(b"-", b"+").replace(b"_", b"/")
     if b"-----BEGIN" in output:
         return output

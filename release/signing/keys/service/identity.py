@@ -8,7 +8,9 @@ from release.signing.keys.service.key import ServiceError
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError
 
-GITHUB_VARIABLES = _URL, _TOKEN = ("ACTIONS_ID_TOKEN_REQUEST_URL", "ACTIONS_ID_TOKEN_REQUEST_TOKEN")
+_URL = "ACTIONS_ID_TOKEN_REQUEST_URL"
+_TOKEN = "ACTIONS_ID_TOKEN_REQUEST_TOKEN"
+GITHUB_VARIABLES = (_URL, _TOKEN)
 _MAX_BYTES = 1 << 16
 
 

@@ -96,13 +96,14 @@ class ServiceKey:
     def require(self, key_type: KeyType) -> None:
         """Raise ServiceError unless the key is of this type."""
         if self.type is not key_type:
-            found, needed = ("RSA", "ECDSA P-256")[:: 1 if self.type is KeyType.RSA else -1]
+            names = {KeyType.RSA: "RSA", KeyType.P256: "ECDSA P-256"}
             raise ServiceError(
-                f"{self.uri} is an {found} key, but must be {needed}",
+                f"{self.uri} is an {names[self.type]} key, but must be {names[key_type]}",
                 "Secure Boot and kernel modules need RSA, and all other roles ECDSA P-256",
             )
 
     def _encodings(self, signature: bytes) -> list[bytes]:
+        """Return the standard forms that a service's signature may stand for."""
         if isinstance(self.public, rsa.RSAPublicKey):
             # Some services drop leading zeros, which one signature in 256 has (RFC 8017, 8.2.1).
             return [signature.rjust((self.public.key_size + 7) // 8, b"\0")]

@@ -24,7 +24,7 @@ from services.lib.http.tls import client_context
 from services.lib.runtime.retry import Backoff
 from services.lib.text.redaction import without_secrets
 
-CREDENTIALS = tuple(f"{p}_{name}" for p in ("VAULT", "BAO") for name in ("TOKEN", "ID_TOKEN"))
+CREDENTIALS = ("VAULT_TOKEN", "VAULT_ID_TOKEN", "BAO_TOKEN", "BAO_ID_TOKEN")
 RETRY_DELAYS_S = tuple(Backoff(1.0).delays(3))
 _MAX_BYTES = 4 << 20
 _REDIRECTS = (301, 302, 307, 308)
@@ -78,7 +78,7 @@ class TransitKey:
         if key_type is KeyType.RSA:
             request["signature_algorithm"] = "pkcs1v15"
         data = _field(self._server.call(f"{self._mount}/sign/{self._name}", request), "data")
-        try:
+        try:  # The signature is like vault:v1:BASE64.
             return base64.b64decode(str(_field(data, "signature")).rpartition(":")[2])
         except ValueError as error:
             raise ServiceError(f"{self._uri}: the response contains no signature") from error
@@ -107,15 +107,15 @@ class _Server:
 
     def call(self, path: str, body: Mapping[str, object] | None = None) -> Any:
         """Send a request with a token, and return the response's JSON."""
-        is_old = bool(self._token)
+        had_token = bool(self._token)
         self._token = self._token or self._log_in()
         try:
             return self._request(path, body, self._token)
         except StatusError as error:
-            if error.status == HTTPStatus.FORBIDDEN and is_old and self._role:
+            if error.status == HTTPStatus.FORBIDDEN and had_token and self._role:
                 self._token = ""  # A build can outlast the token.
                 return self.call(path, body)
-            raise self._refusal(error, path, body is None) from error
+            raise self._refusal(error, path, is_read=body is None) from error
 
     def _refusal(self, error: StatusError, path: str, is_read: bool) -> ServiceError:
         reasons = _reasons(error)
@@ -139,13 +139,14 @@ class _Server:
             )
         path = f"auth/{setting('AUTH_PATH').strip('/') or 'jwt'}/login"
         try:
-            response = self._request(path, {"role": self._role, "jwt": jwt}, "")
+            response = self._request(path, {"role": self._role, "jwt": jwt}, token="")
         except StatusError as error:
             raise ServiceError(
                 f"{self._key}: cannot log in as the role {self._role}: {_reasons(error) or error}",
                 "check VAULT_AUTH_PATH, and the role's bound audiences and claims",
             ) from error
-        if not isinstance(token := _field(_field(response, "auth"), "client_token"), str):
+        token = _field(_field(response, "auth"), "client_token")
+        if not isinstance(token, str):
             raise ServiceError(f"{self._key}: the login as the role {self._role} gave no token")
         return token
 
