@@ -29,7 +29,7 @@ def setup(app: Any) -> None:
 
     def write_index(_: Any, error: Exception | None) -> None:
         if error is None:
-            index = json.dumps([each for name in sorted(sections) for each in sections[name]])
+            index = json.dumps([entry for name in sorted(sections) for entry in sections[name]])
             # A script, unlike JSON, also loads when the site is opened from a file.
             Path(app.outdir, "searchindex.js").write_text(f"const SECTIONS = {index};\n")
 
@@ -41,6 +41,7 @@ def setup(app: Any) -> None:
 
 
 def _skip_own_index(app: Any) -> None:
+    """Turn off Sphinx's own search index, which this extension replaces."""
     app.builder.index_page = app.builder.dump_search_index = lambda *_: None
 
 
@@ -60,15 +61,18 @@ def _rebrand(app: Any, document: Any) -> None:
 
 
 def _sections(document: Any, name: str) -> Iterator[dict[str, str]]:
-    """Yield the search entry of each section, without the text of its subsections."""
-    page = ""
+    """Yield the search entry of each section, without the text of its subsections.
+
+    The first section is the page itself, so it has no anchor and no heading of its own.
+    """
+    page_title = ""
     for section in document.findall(lambda node: node.tagname == "section"):
-        shown = (each for each in section.children if each.tagname not in ("section", "raw"))
-        title, *body = (each.astext() for each in shown)
+        shown = (child for child in section.children if child.tagname not in ("section", "raw"))
+        title, *body = (child.astext() for child in shown)
         yield {
-            "url": f"{name}.html" + (f"#{section['ids'][0]}" if page else ""),
-            "page": page or title,
-            "heading": title if page else "",
+            "url": f"{name}.html" + (f"#{section['ids'][0]}" if page_title else ""),
+            "page": page_title or title,
+            "heading": title if page_title else "",
             "text": " ".join(" ".join(body).split()),
         }
-        page = page or title
+        page_title = page_title or title

@@ -53,9 +53,10 @@ class Page:
     def blocks(self) -> Iterator[Block]:
         """Yield the fenced code blocks."""
         for match in _FENCE.finditer(self.text):
-            language, *marks = match[3].split() or [""]
+            _indent, _fence, info, body = match.groups()
+            language, *marks = info.split() or [""]
             line = self.text.count("\n", 0, match.start()) + 1
-            yield Block(language, tuple(marks), textwrap.dedent(match[4]), line)
+            yield Block(language, tuple(marks), textwrap.dedent(body), line)
 
     def links(self) -> Iterator[tuple[str, str]]:
         """Yield the path below `docs/` and the anchor of each link or image that is no URL."""
@@ -68,7 +69,8 @@ class Page:
     def anchors(self) -> set[str]:
         """Return the anchors of the headings, as GitHub and MyST derive them."""
         titles = (_LINK.sub("", title) for title in _HEADING.findall(self.prose))
-        slugs = Counter(re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in titles)
+        slugs = Counter(re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles)
+        # Repeated headings get the anchors `slug`, `slug-1`, `slug-2` and so on.
         return {
             f"{slug}-{number}" if number else slug
             for slug, count in slugs.items()
@@ -89,21 +91,17 @@ def navigation(pages: Mapping[str, Page]) -> dict[str, list[str]]:
     Raises:
         ManualError: the index of a page's folder does not link to it.
     """
-    found = {
-        path: [
-            target
-            for target in dict.fromkeys(target for target, _ in page.links())
-            if target in pages and _parent(target) == path
-        ]
-        for path, page in pages.items()
-        if posixpath.basename(path) == INDEX
-    }
+    children = {}
+    for path, page in pages.items():
+        if posixpath.basename(path) == INDEX:
+            linked = dict.fromkeys(target for target, _ in page.links())
+            children[path] = [link for link in linked if link in pages and _parent(link) == path]
     for path in pages:
-        if path != INDEX and path not in found.get(_parent(path), ()):
+        if path != INDEX and path not in children.get(_parent(path), ()):
             raise ManualError(
                 f"docs/{path} is not in the navigation", f"link to it from docs/{_parent(path)}"
             )
-    return found
+    return children
 
 
 def _parent(path: str) -> str:

@@ -40,7 +40,7 @@ CREATING = ".creating"
 
 
 class BucketTransaction(Transaction):
-    """Create it before reading the metadata that it is going to change."""
+    """A transaction in a bucket. Create it before reading the metadata that it will change."""
 
     def __init__(self, directory: BucketPath) -> None:
         super().__init__()
@@ -49,8 +49,10 @@ class BucketTransaction(Transaction):
         self._metadata = directory / "metadata"
         self._targets = directory / "targets"
         self._bucket.probe(self._metadata.key)
+        # The timestamp that this transaction replaces. It is None in a new repository.
         self._base = self._bucket.get((self._metadata / TIMESTAMP).key)
-        self._is_marked = self._published = False
+        self._is_marked = False  # Whether `CREATING` has been written.
+        self._published = False
 
     @property
     def published(self) -> bool:
@@ -68,8 +70,8 @@ class BucketTransaction(Transaction):
                 message = f"{copy.source} does not match its manifest entry"
                 raise DamagedError(message, "rebuild it") from error
 
-        self._reserve([each.location for each in copies])
-        in_parallel(upload, sorted(copies, key=lambda each: -each.size), TRANSFERS)
+        self._reserve([item.location for item in copies])
+        in_parallel(upload, sorted(copies, key=lambda item: -item.size), TRANSFERS)
 
     def link(self, old: str, new: str) -> None:
         """Let the server copy an object."""
@@ -131,7 +133,11 @@ class BucketTransaction(Transaction):
         return (self._metadata / f".timestamp-{timestamp_version(timestamp)}").key
 
     def _was_replaced(self, timestamp: bytes) -> bool:
-        """Return whether our timestamp took effect unnoticed, and another has followed it."""
+        """Return whether our timestamp took effect unnoticed, and another has followed it.
+
+        That can happen if the reply to our write was lost. Before a publisher replaces a timestamp,
+        it stores that timestamp's digest as a *receipt*, which then shows whose version it was.
+        """
         try:
             current = self._bucket.get((self._metadata / TIMESTAMP).key)
             if not current or timestamp_version(current.data) <= timestamp_version(timestamp):
@@ -145,7 +151,11 @@ class BucketTransaction(Transaction):
 
     @functools.cached_property
     def _recorded(self) -> Collection[str]:
-        """What is recorded later has a whole grace period left, which outlasts a transaction."""
+        """The paths that the garbage collector has recorded as unreferenced.
+
+        They are read only once. A path that is recorded later has a whole grace period left, which
+        outlasts a transaction.
+        """
         found = self._bucket.get((self._directory / unreferenced.FILE).key)
         return unreferenced.decode(found.data if found else None).keys()
 
@@ -154,7 +164,7 @@ class BucketTransaction(Transaction):
         if self._base is None and not self._is_marked:
             self._bucket.put((self._metadata / CREATING).key, b"")
             self._is_marked = True
-        paths = {f"targets/{each}" for each in locations}
+        paths = {f"targets/{location}" for location in locations}
 
         def without_them(data: bytes | None) -> bytes:
             entries = unreferenced.decode(data)

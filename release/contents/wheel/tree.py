@@ -18,8 +18,9 @@ FILE = "tree.tar"
 PKG_INFO = "PKG-INFO"
 """The metadata file of a source distribution."""
 
-_TIME = 315532800
+_TIME = 315532800  # 1980-01-01
 _BLOCK = 0xFFFF
+"""The largest size of an uncompressed deflate block."""
 _GZIP_HEADER = bytes((0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 255))
 """A gzip header without a timestamp or an operating system."""
 _EXCLUDED = {".git", ".pants.d", ".pids", "__pycache__", "dist", "private", PKG_INFO}
@@ -50,15 +51,15 @@ def sdist(root: Path, name: str, pkg_info: str) -> bytes:
     )
 
 
-def _archive(root: Path, names: list[str], prefix: str, more: Mapping[str, bytes]) -> bytes:
+def _archive(root: Path, names: list[str], prefix: str, extra_files: Mapping[str, bytes]) -> bytes:
     target = io.BytesIO()
     with tarfile.open(fileobj=target, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        for name in sorted({*names, *more}):
-            data = more[name] if name in more else (root / name).read_bytes()
+        for name in sorted({*names, *extra_files}):
+            data = extra_files[name] if name in extra_files else (root / name).read_bytes()
             member = tarfile.TarInfo(prefix + name)
             member.size = len(data)
             member.mtime = _TIME
-            executable = name not in more and (root / name).stat().st_mode & 0o100
+            executable = name not in extra_files and (root / name).stat().st_mode & 0o100
             member.mode = 0o755 if executable else 0o644
             archive.addfile(member, io.BytesIO(data))
     return target.getvalue()
@@ -69,9 +70,11 @@ def gzip_uncompressed(data: bytes) -> bytes:
     parts = [_GZIP_HEADER]
     for start in range(0, max(len(data), 1), _BLOCK):
         block = data[start : start + _BLOCK]
-        last = start + _BLOCK >= len(data)
-        parts += [struct.pack("<BHH", last, len(block), len(block) ^ _BLOCK), block]
-    return b"".join([*parts, struct.pack("<LL", zlib.crc32(data), len(data) & 0xFFFFFFFF)])
+        is_last = start + _BLOCK >= len(data)
+        inverted_length = len(block) ^ 0xFFFF
+        parts += [struct.pack("<BHH", is_last, len(block), inverted_length), block]
+    trailer = struct.pack("<LL", zlib.crc32(data), len(data) & 0xFFFFFFFF)
+    return b"".join([*parts, trailer])
 
 
 def _names(root: Path) -> list[str]:
@@ -112,9 +115,10 @@ def package_sources(path: Path) -> list[Member]:
         if path.suffix == ".whl":
             with zipfile.ZipFile(path) as wheel:
                 return list(members(wheel.read(f"strake/{FILE}")))
+        # A source distribution has all its files in one top-level directory.
         found = members(path.read_bytes())
-        inside = (each._replace(name=each.name.partition("/")[2]) for each in found)
-        return [each for each in inside if each.name != PKG_INFO]
+        relative = (member._replace(name=member.name.partition("/")[2]) for member in found)
+        return [member for member in relative if member.name != PKG_INFO]
     except (zipfile.BadZipFile, tarfile.TarError, zlib.error, EOFError, KeyError) as error:
         raise WheelError(
             f"{path} is corrupt or is not a strake package",

@@ -91,8 +91,9 @@ def _units(contents: ReleaseContents) -> dict[str, str]:
     wanted_by: dict[str, set[str]] = {}
     for path in contents.files:
         if match := _UNIT_LINK.fullmatch(path):
-            scope = "" if match[1] == "system" else " (user)"
-            wanted_by.setdefault(f"{match[3]}{scope}", set()).add(match[2])
+            manager, wanting_unit, unit = match.groups()
+            scope = "" if manager == "system" else " (user)"
+            wanted_by.setdefault(f"{unit}{scope}", set()).add(wanting_unit)
     return {unit: "by " + ", ".join(sorted(by)) for unit, by in wanted_by.items()}
 
 
@@ -104,10 +105,10 @@ def _elf(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
     for path in before.elf.keys() & after.elf.keys():
         was = before.elf[path]
         now = after.elf[path]
-        one = _hardening(was)
-        other = _hardening(now)
-        if one != other:
-            yield Change(path, one, other)
+        old_hardening = _hardening(was)
+        new_hardening = _hardening(now)
+        if old_hardening != new_hardening:
+            yield Change(path, old_hardening, new_hardening)
         removed = sorted(set(was.get("needed", ())) - set(now.get("needed", ())))
         added = sorted(set(now.get("needed", ())) - set(was.get("needed", ())))
         if removed or added:
@@ -144,12 +145,11 @@ def _files(
         was = before.get(path, {})
         now = after.get(path, {})
         if _compared_fields(was) != _compared_fields(now):
-            one = _file(was)
-            other = _file(now)
-            changed = was.get("sha256") != now.get("sha256")
-            yield Change(
-                path, one, f"{other}, content changed" if one == other and changed else other
-            )
+            old_text = _file(was)
+            new_text = _file(now)
+            if old_text == new_text and was.get("sha256") != now.get("sha256"):
+                new_text += ", content changed"
+            yield Change(path, old_text, new_text)
 
 
 def _compared_fields(entry: Mapping[str, Any]) -> tuple[object, ...]:
@@ -174,8 +174,8 @@ def _sizes(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
     """Yield the change in size for each kind of artifact."""
     for change in _diff_mappings(before.sizes, after.sizes, _size):
         if change.kind == "changed":
-            more = after.sizes[change.name] - before.sizes[change.name]
-            change = replace(change, after=f"{change.after} ({more:+,})")
+            growth = after.sizes[change.name] - before.sizes[change.name]
+            change = replace(change, after=f"{change.after} ({growth:+,})")
         yield change
 
 

@@ -34,14 +34,14 @@ def with_line_diffs(
     """
     files = diff.section("files")
     paths = [
-        name
-        for name in (change.name for change in files.changes)
-        if _small(before.files.get(name)) and _small(after.files.get(name))
+        change.name
+        for change in files.changes
+        if _small(before.files.get(change.name)) and _small(after.files.get(change.name))
     ]
     if not paths or len(paths) > MAX_FILES or before.payload is None or after.payload is None:
         return diff
-    payloads = ((before, before.payload), (after, after.payload))
-    old, new = (_texts(each, read(_local(payload.slot), paths)) for each, payload in payloads)
+    old = _texts(before, read(_local(before.payload.slot), paths))
+    new = _texts(after, read(_local(after.payload.slot), paths))
     versions = str(before.payload.version), str(after.payload.version)
     version_only = {
         path
@@ -59,7 +59,7 @@ def with_line_diffs(
     )
     return replace(
         diff,
-        sections=tuple(with_lines if each is files else each for each in diff.sections),
+        sections=tuple(with_lines if section is files else section for section in diff.sections),
         version_only=tuple(change for change in files.changes if change.name in version_only),
     )
 
@@ -76,10 +76,10 @@ def _small(entry: Mapping[str, object] | None) -> bool:
     return isinstance(size, int) and size <= MAX_FILE_SIZE
 
 
-def _texts(contents: ReleaseContents, read: Mapping[str, bytes]) -> dict[str, str]:
+def _texts(contents: ReleaseContents, raw_files: Mapping[str, bytes]) -> dict[str, str]:
     """Decode the files that are UTF-8 text and match their digest in the release's file list."""
     found = {}
-    for path, data in read.items():
+    for path, data in raw_files.items():
         if b"\0" in data or hashlib.sha256(data).hexdigest() != contents.files[path].get("sha256"):
             continue
         try:
@@ -104,10 +104,10 @@ def _lines(
     """Yield the diff lines of a text file, preceded by any change of its owner or mode."""
     if path not in old or path not in new:
         return
-    one = _owner_and_mode(before, path)
-    other = _owner_and_mode(after, path)
-    if one != other:
-        yield from (f"-owner and mode: {one}", f"+owner and mode: {other}")
+    old_access = _owner_and_mode(before, path)
+    new_access = _owner_and_mode(after, path)
+    if old_access != new_access:
+        yield from (f"-owner and mode: {old_access}", f"+owner and mode: {new_access}")
     lines = list(_changed(old[path], new[path]))
     yield from lines[:MAX_LINES]
     if len(lines) > MAX_LINES:

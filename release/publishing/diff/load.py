@@ -70,10 +70,11 @@ def kinds(variant: Variant) -> tuple[str, ...]:
     """Return the kinds of artifacts that a comparison of a variant reads."""
     if variant == variants.LEAN:
         return KINDS
+    needed = (*KINDS, _KERNEL_CONFIG)
     if variant.is_x86:  # A release with this flavor alone has the other kinds under plain names.
-        own = ("files", "elf", "slot", "uki")
-        return tuple(variant.kind(k) if k in own else k for k in (*KINDS, _KERNEL_CONFIG))
-    return tuple(map(variant.kind, (*KINDS, _KERNEL_CONFIG)))
+        prefixed = ("files", "elf", "slot", "uki")
+        return tuple(variant.kind(kind) if kind in prefixed else kind for kind in needed)
+    return tuple(map(variant.kind, needed))
 
 
 def from_directory(directory: Path, variant: Variant = variants.LEAN) -> ReleaseContents:
@@ -153,7 +154,7 @@ def find(
             "list the releases",
             command="./strake channels",
         )
-    name, offer = max(offers, key=lambda each: each[1].version)
+    name, offer = max(offers, key=lambda pair: pair[1].version)
     targets = repository.store.targets
     where = targets / location(file_target(name, offer.version, offer.manifest))
     manifest = parse_manifest(where.read_bytes(), where.name)
@@ -163,13 +164,18 @@ def find(
 
 def _delta_sizes(state: State | None, version: Version, variant: Variant) -> dict[Version, int]:
     """Return the sizes of the deltas to `version` in all channels, by source version."""
-    found = {}
-    for name in state.channel_names() if state else ():
-        role = state.roles.get(release_role(name, version)) if state else None
-        for path, file in role.signed.targets.items() if role else ():
+    if not state:
+        return {}
+    sizes = {}
+    for name in state.channel_names():
+        role = state.roles.get(release_role(name, version))
+        if not role:
+            continue
+        for path, file in role.signed.targets.items():
             if delta_flavor(path) == variant.name and (origin := parse_delta(path, file.custom)):
-                found[origin[0]] = file.length
-    return found
+                source_version = origin[0]
+                sizes[source_version] = file.length
+    return sizes
 
 
 def _contents(
@@ -180,7 +186,7 @@ def _contents(
         raise DiffError(f"{manifest.version} has no build for {architecture}", "leave out --arch")
     variant = manifest.main_variant(variant.architecture)
     manifest = manifest.of_architecture(architecture)
-    # No other flavor can have drivers.
+    # Only the metal flavor can have a brand's drivers.
     has_metal = any(artifact.kind == _METAL_SBOM for artifact in manifest.artifacts)
     sboms = [file for file in manifest.artifacts if has_metal and file.kind in DRIVER_KINDS]
     manifest = replace(manifest, artifacts=with_plain_kinds(manifest.artifacts, variant.flavor))
@@ -208,14 +214,15 @@ def _contents(
         elf=read("elf")["files"],
         symbols={path: tuple(names) for path, names in symbols.items()},
         payload=_payload(manifest, locate),
-        drivers=_drivers((_json(each, locate(each)) for each in sboms), manifest.version),
+        drivers=_drivers((_json(sbom, locate(sbom)) for sbom in sboms), manifest.version),
     )
 
 
 def _drivers(sboms: Iterable[Any], release: Version) -> dict[str, str]:
     """Describe each driver. The digest shows a change of its sources that kept the version."""
     found = {}
-    for component in (each for sbom in sboms for each in sbom.get("components", ())):
+    components = (component for sbom in sboms for component in sbom.get("components", ()))
+    for component in components:
         for name, digests in cyclonedx.drivers(component).items():
             digest = hashlib.sha256("".join(digests).encode()).hexdigest()[:12]
             # A driver without a version of its own has the release's.

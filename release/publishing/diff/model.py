@@ -83,11 +83,11 @@ class ReleaseDiff:
 
     def as_json(self) -> dict[str, object]:
         """Return the diff as a JSON object."""
+        update = self.update
         return {
             "before": self.before,
             "after": self.after,
-            "update": self.update
-            and {"bytes": self.update.size, "published": self.update.published},
+            "update": {"bytes": update.size, "published": update.published} if update else None,
             **{section.key: [_fields(c) for c in section.changes] for section in self.sections},
             "versioned": [_fields(c) for c in self.version_only],
         }

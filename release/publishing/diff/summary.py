@@ -37,12 +37,12 @@ def summary(diff: ReleaseDiff) -> tuple[SummaryRow, ...]:
         changes = diff.section(key).changes
         if key == "modules" and not changes:
             continue
-        if key == "elf":
+        if key == "elf":  # That section also has "PATH needs" entries for required libraries.
             changes = tuple(change for change in changes if not change.name.endswith(" needs"))
-        none = "none" if key == "security" else UNCHANGED
-        rows.append(
-            SummaryRow(title, describe(changes), key) if changes else SummaryRow(title, none)
-        )
+        if changes:
+            rows.append(SummaryRow(title, describe(changes), key))
+        else:
+            rows.append(SummaryRow(title, "none" if key == "security" else UNCHANGED))
     return tuple(rows)
 
 
@@ -50,7 +50,9 @@ def _fixes(changes: Sequence[Change]) -> str:
     added = [change.name for change in changes if change.after]
     lost = [change.name for change in changes if not change.after]
     parts = [f"{len(added)}: {_abbreviate(added)}"] if added else []
-    return "; ".join([*parts, *([f"{len(lost)} LOST: {_abbreviate(lost)}"] if lost else [])])
+    if lost:
+        parts.append(f"{len(lost)} LOST: {_abbreviate(lost)}")
+    return "; ".join(parts)
 
 
 def _versions(changes: Sequence[Change]) -> str:

@@ -56,20 +56,20 @@ def select(
     Raises:
         ExportError: there is no such release.
     """
-    found: dict[Version, tuple[Entry, list[str]]] = {}
+    by_version: dict[Version, tuple[Entry, list[str]]] = {}
     for channel in channels:
-        for age, entry in enumerate(channel_log.entries(session, channel)):
+        for position, entry in enumerate(channel_log.entries(session, channel)):
             if version in (None, entry.version):
-                _, current_in = found.setdefault(entry.version, (entry, []))
-                if age == 0:
-                    current_in.append(channel)
-    if not found:
+                _, newest_in = by_version.setdefault(entry.version, (entry, []))
+                if position == 0:
+                    newest_in.append(channel)
+    if not by_version:
         raise ExportError(
             f"there is no release {f'{version} ' if version else ''}in {', '.join(channels)}",
             "list the releases",
             command="./strake log",
         )
-    return [found[each] for each in sorted(found)]
+    return [by_version[number] for number in sorted(by_version)]
 
 
 def to_archive(
@@ -85,7 +85,7 @@ def to_archive(
         oci.write_archive(oci.layout(image, tag), archive)
         with atomic_writer(path) as target:
             target.writelines(_chunks(archive))
-    return Exported(str(entry.version), image.id, (tag,), True, architecture.name)
+    return Exported(str(entry.version), image.id, (tag,), new=True, architecture=architecture.name)
 
 
 def to_registry(
@@ -106,33 +106,35 @@ def to_registry(
             f"{reference.parse(url)} has a tag", "leave it out; versions and channels are the tags"
         )
     for entry, channels in releases:
-        tags = [RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels)]
-        _current(tags[0], entry)
-        images = {}
+        tags = [
+            RegistryDestination(f"{url}:{label}", podman) for label in (entry.version, *channels)
+        ]
+        _current(tags[0], entry)  # Raises if the version's tag holds something else.
+        manifests = {}
+        exports = {}
         is_single = len(entry.manifest.architectures) == 1
-        for each in map(architectures.named, entry.manifest.architectures):
-            name = f"{entry.version}" if is_single else f"{entry.version}-{each}"
-            own = RegistryDestination(f"{url}:{name}", podman)
-            manifest = _current(own, entry)
+        for architecture in map(architectures.named, entry.manifest.architectures):
+            name = f"{entry.version}" if is_single else f"{entry.version}-{architecture}"
+            image_tag = RegistryDestination(f"{url}:{name}", podman)
+            manifest = _current(image_tag, entry)
             is_new = manifest is None
-            if manifest is None or not all(map(own.has, _blobs_of(manifest))):
+            if manifest is None or not all(map(image_tag.has, _blobs_of(manifest))):
                 report(f"pushing the {'files' if is_new else 'lost files'} of {name}")
-                manifest = _push_blobs(session, entry, each, own)
-                own.tag_manifest(manifest)
+                manifest = _push_blobs(session, entry, architecture, image_tag)
+                image_tag.tag_manifest(manifest)
             image_id = json.loads(manifest)["config"]["digest"].removeprefix("sha256:")
-            names = tuple(dict.fromkeys(map(str, (own, *tags))))
-            images[each] = (
-                manifest,
-                Exported(str(entry.version), image_id, names, is_new, each.name),
+            names = tuple(dict.fromkeys(map(str, (image_tag, *tags))))
+            manifests[architecture] = manifest
+            exports[architecture] = Exported(
+                str(entry.version), image_id, names, is_new, architecture.name
             )
-        manifests = {each: manifest for each, (manifest, _) in images.items()}
         document = manifests[architectures.DEFAULT] if is_single else _index(entry, manifests)
         for tag in tags:
             if (current := tag.current()) and not _release_of(current):
                 raise ExportError(f"{tag} is not a release's image", "choose another repository")
             if current != document:
                 tag.tag_manifest(document)
-        yield from (exported for _, exported in images.values())
+        yield from exports.values()
 
 
 def _current(tag: RegistryDestination, entry: Entry) -> bytes | None:
@@ -162,8 +164,8 @@ def _release_of(manifest: bytes) -> str:
 def _blobs_of(manifest: bytes) -> list[File]:
     document = json.loads(manifest)
     return [
-        File(each["digest"], each["digest"].removeprefix("sha256:"), each["size"])
-        for each in (document["config"], *document["layers"])
+        File(blob["digest"], blob["digest"].removeprefix("sha256:"), blob["size"])
+        for blob in (document["config"], *document["layers"])
     ]
 
 
@@ -177,7 +179,7 @@ def _push_blobs(
         with (
             (scratch / "layer.tar").open("rb") as plain,
             (scratch / "layer").open("wb") as target,
-            gzip.GzipFile("", "wb", 6, target, mtime=0) as zipped,
+            gzip.GzipFile("", "wb", compresslevel=6, fileobj=target, mtime=0) as zipped,
         ):
             shutil.copyfileobj(plain, zipped, 1 << 20)
         blobs = {part: Blob.of_file(scratch / part) for part in ("config", "layer")}
@@ -196,9 +198,9 @@ def _chunks(path: Path) -> Iterator[bytes]:
 
 
 def _image(session: Session, entry: Entry, architecture: Architecture, scratch: Path) -> oci.Image:
-    kind = entry.manifest.main_variant(architecture).kind
-    rows = json.loads(session.read(channel_log.artifact(session, entry, kind("files"))))
-    session.fetch(channel_log.artifact(session, entry, kind("slot")), scratch / "slot")
+    kind_of = entry.manifest.main_variant(architecture).kind
+    rows = json.loads(session.read(channel_log.artifact(session, entry, kind_of("files"))))
+    session.fetch(channel_log.artifact(session, entry, kind_of("slot")), scratch / "slot")
     extract_slot(scratch / "slot", scratch / "tree")
     tree = {row["path"]: listed_node(row, scratch / "tree", ExportError) for row in rows}
     tarball.write(tree, scratch / "layer.tar", layers.EPOCH)

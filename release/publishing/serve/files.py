@@ -63,15 +63,16 @@ def _range_response(path: Path, range_header: str, size: int, common: dict[str, 
     match = _RANGE.fullmatch(range_header.replace(" ", ""))
     if match is None or not (match[1] or match[2]):
         return Response(200, common, path, 0, size)
-    if match[1]:
-        start = int(match[1])
-        end = min(int(match[2]), size - 1) if match[2] else size - 1
-        if match[2] and int(match[2]) < start:
+    first, last = match.groups()
+    if first:
+        start = int(first)
+        end = min(int(last), size - 1) if last else size - 1
+        if last and int(last) < start:
             return Response(200, common, path, 0, size)
-    else:
-        start = max(0, size - int(match[2]))
+    else:  # `bytes=-500` asks for the last 500 bytes.
+        start = max(0, size - int(last))
         end = size - 1
-    if start >= size or (match[2] == "0" and not match[1]):
+    if start >= size:
         return Response(416, {**common, "Content-Range": f"bytes */{size}"})
     content = {**common, "Content-Range": f"bytes {start}-{end}/{size}"}
     return Response(206, content, path, start, end - start + 1)
@@ -100,7 +101,7 @@ def _etag(path: Path, mtime_ns: int, size: int) -> str:
 
 
 def _matches(condition: str, tag: str, *, weakly: bool = False) -> bool:
-    tags = [each.strip() for each in condition.split(",")]
+    tags = [listed.strip() for listed in condition.split(",")]
     if weakly:
-        tags = [each.removeprefix("W/") for each in tags]
+        tags = [listed.removeprefix("W/") for listed in tags]
     return "*" in tags or tag in tags

@@ -51,13 +51,13 @@ class BackgroundVerifier:
         """Return the current state, and start a new verification if timestamp.json has changed."""
         path = self._directory / "metadata" / "timestamp.json"
         try:
-            seen = path.read_bytes() if isinstance(path, BucketPath) else path.stat().st_mtime_ns
+            stamp = path.read_bytes() if isinstance(path, BucketPath) else path.stat().st_mtime_ns
         except OSError, BucketError:
-            seen = 0
+            stamp = 0
         with self._lock:
             busy = self._thread is not None and self._thread.is_alive()
-            if seen != self._timestamp and not busy:
-                self._timestamp = seen
+            if stamp != self._timestamp and not busy:
+                self._timestamp = stamp
                 self._state = Verification()
                 self._thread = threading.Thread(target=self._verify, daemon=True)
                 self._thread.start()

@@ -55,13 +55,15 @@ class Site:
     @property
     def newest(self) -> Entry | None:
         """The recommended release: the newest with a rollout above 0, in the first such channel."""
-        releases = (entry for each in self.channels for entry in self.entries.get(each.name, ()))
+        releases = (
+            entry for channel in self.channels for entry in self.entries.get(channel.name, ())
+        )
         return next((entry for entry in releases if entry.offer.rollout), None)
 
     def before(self, entry: Entry) -> Entry | None:
         """Return the release that precedes `entry` in its channel, if any."""
         releases = self.entries[entry.channel]
-        return next((each for each in releases if each.version < entry.version), None)
+        return next((other for other in releases if other.version < entry.version), None)
 
 
 def release_path(channel: str, version: Version) -> str:
@@ -130,10 +132,13 @@ def _release_values(site: Site, entry: Entry) -> dict[str, object]:
         for platform in PLATFORMS
         if (offered := tuple(downloads(platform, _files(entry), site.formats)))
     }
+    changes_page = None
+    if previous:
+        changes_page = changes_path(entry.channel, previous.version, entry.version)
     return {
         "entry": entry,
         "previous": previous,
-        "changes_page": previous and changes_path(entry.channel, previous.version, entry.version),
+        "changes_page": changes_page,
         "cards": cards,
         "files_on_cards": {
             file.name for card in cards.values() for download in card for file in download.files
@@ -147,7 +152,7 @@ def _release_values(site: Site, entry: Entry) -> dict[str, object]:
 
 
 def _files(entry: Entry) -> tuple[Artifact, ...]:
-    """Return a release's files. The pages offer its first flavor as they do the default one."""
+    """Return a release's files, without the prefix of its first flavor in their kinds."""
     return with_plain_kinds(entry.files, entry.offer.all_flavors[0].flavor)
 
 
@@ -161,9 +166,11 @@ def _first_download(entry: Entry) -> Artifact | None:
 def _commands(entry: Entry, download: Download) -> str:
     """Return a download's commands, with file names in place of `FILE` and `DISK`."""
     main = download.files[0]
-    kind = variants.of(variants.architecture_of_kind(main.kind)).kind("disk")
-    kind = f"metal-{kind}" if main.kind.startswith("metal-") else kind
-    disk = next((file.name for file in _files(entry) if file.kind == kind), "DISK")
+    # DISK is the raw disk image of the same architecture and flavor as the download.
+    disk_kind = variants.of(variants.architecture_of_kind(main.kind)).kind("disk")
+    if main.kind.startswith("metal-"):
+        disk_kind = f"metal-{disk_kind}"
+    disk = next((file.name for file in _files(entry) if file.kind == disk_kind), "DISK")
     return download.method.commands.replace("FILE", main.name).replace("DISK", disk)
 
 

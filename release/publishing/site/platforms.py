@@ -252,7 +252,10 @@ def downloads(
 
 
 def _main_first(files: Sequence[Artifact], row: Format | None) -> tuple[Artifact, ...]:
-    """Sort first the file with the suffix in the format's usage text, such as the iPXE script."""
-    placeholder = next((word for word in (row.use.split() if row else ()) if "FILE." in word), "")
+    """Put first the file that the format's usage text names by its suffix, as in `FILE.ipxe`."""
+    words = row.use.split() if row else []
+    placeholder = next((word for word in words if "FILE." in word), "")
     suffix = placeholder.rpartition(".")[2]
-    return tuple(sorted(files, key=lambda file: not (suffix and file.name.endswith(suffix))))
+    if not suffix:
+        return tuple(files)
+    return tuple(sorted(files, key=lambda file: not file.name.endswith(suffix)))

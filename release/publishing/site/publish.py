@@ -98,7 +98,10 @@ def write(
         for path in input_digests
         if input_digests[path] in rendered_digests and (store.directory / path).exists()
     }
-    releases = {c.name: tuple(_entries(store, state, c, listed, settled)) for c in channels}
+    releases = {
+        channel.name: tuple(_entries(store, state, channel, listed, settled))
+        for channel in channels
+    }
     pairs = dict(_pairs(releases))
     existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
@@ -106,9 +109,9 @@ def write(
         # A missing comparison page is generated only for a channel's newest releases.
         is_missing = path not in existing_comparisons
         if is_missing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
-            found = compare_releases(store.targets, before, after, read)
-            if found is not None:
-                pages[path] = comparison(theme, before, after, found)
+            changes = compare_releases(store.targets, before, after, read)
+            if changes is not None:
+                pages[path] = comparison(theme, before, after, changes)
     comparison_paths = frozenset(existing_comparisons | pages.keys())
     status = _signature_status(state)
     site = Site(
@@ -117,7 +120,8 @@ def write(
     _link_advisories(store, state, listed)
     _write_security_txt(store, site, state.timestamp.signed.expires)
     for entry in chain.from_iterable(releases.values()):
-        if (path := release_path(entry.channel, entry.version)) not in settled:
+        path = release_path(entry.channel, entry.version)
+        if path not in settled:
             pages[path] = release(site, entry)
         if entry.problems:
             input_digests.pop(path, None)  # A page that shows a problem never becomes settled.
@@ -149,9 +153,8 @@ def _archived_inputs(
     """
     supplements_by_version: dict[object, list[str]] = {}
     for supplement in listed.values():
-        supplements_by_version.setdefault(supplement.fields.get("version"), []).append(
-            supplement.location
-        )
+        version = supplement.fields.get("version")
+        supplements_by_version.setdefault(version, []).append(supplement.location)
     style_digest = hashlib.sha256(repr(style).encode()).hexdigest()
     for channel in channels:
         # Offers are newest first. Other pages may need the first ones in full, so those are not
@@ -192,12 +195,11 @@ def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
     """
     for channel in state.channel_names():
         prefix = target_path(channel, ADVISORIES, "")
-        wanted = {
-            store.directory
-            / names.fixed_path(channel, path.removeprefix(prefix)): supplement.location
-            for path, supplement in listed.items()
-            if path.startswith(prefix)
-        }
+        wanted = {}
+        for path, supplement in listed.items():
+            if path.startswith(prefix):
+                copy = store.directory / names.fixed_path(channel, path.removeprefix(prefix))
+                wanted[copy] = supplement.location
         for copy, signed in wanted.items():
             if (store.targets / signed).is_file():
                 store.mirror(store.targets / signed, copy)
@@ -225,7 +227,8 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
         for channel in (listing.name for listing in site.channels)
         if channel in site.feeds and channel in theme.servers
     ]
-    if (data := security_txt.render(theme.security, now, csaf, theme.lines).encode()) != known:
+    data = security_txt.render(theme.security, now, csaf, theme.lines).encode()
+    if data != known:
         store.replace(path, data)
 
 
@@ -245,7 +248,7 @@ def _entries(
         (entry,) = entries(store.targets, replace(channel, offers=(offer,)), listed)
         role = state.roles[release_role(name, entry.version)].signed
         flavor = offer.all_flavors[0].flavor
-        found = tuple(
+        deltas = tuple(
             # `origin` is the version and the root hash from which the delta starts.
             (origin[0], file.length)
             for path, file in role.targets.items()
@@ -253,13 +256,13 @@ def _entries(
         )
         record = in_directory(store, state, name, entry.offer)
         entry = entry.without(pruned_names(role))
-        yield replace(entry, deltas=found, qualification=record, notes=recorded_notes(role))
+        yield replace(entry, deltas=deltas, qualification=record, notes=recorded_notes(role))
 
 
 def _pairs(releases: Mapping[str, tuple[Entry, ...]]) -> Iterator[tuple[str, tuple[Entry, Entry]]]:
     """Yield the comparison page's path and the two releases for each consecutive pair."""
-    for name, found in releases.items():
-        for after, before in pairwise(found):
+    for name, newest_first in releases.items():
+        for after, before in pairwise(newest_first):
             yield changes_path(name, before.version, after.version), (before, after)
 
 

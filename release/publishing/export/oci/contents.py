@@ -75,12 +75,17 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     since = selection.since
     source = source_catalog(session)
     named = sorted(set(selection.channels)) or session.channel_names()
-    own = Filter(since, selection.without_kinds, False, selection.without_architectures)
-    asked = {**others, **dict.fromkeys(named, own)}
-    filters = {name: asked[name] | recorded(source, name) for name in asked}
-    channels = [session.channel(n) for n in (sorted(asked) if selection.channels else named)]
-    chosen = {each.name: filters[each.name].offers(each.offers) for each in channels}
-    if not named or (since and all(o.version < since for name in named for o in chosen[name])):
+    own_filter = Filter(
+        since, selection.without_kinds, without_architectures=selection.without_architectures
+    )
+    requested = {**others, **dict.fromkeys(named, own_filter)}
+    filters = {name: requested[name] | recorded(source, name) for name in requested}
+    exported_names = sorted(requested) if selection.channels else named
+    channels = [session.channel(name) for name in exported_names]
+    chosen = {channel.name: filters[channel.name].offers(channel.offers) for channel in channels}
+    named_offers = (offer for name in named for offer in chosen[name])
+    are_all_too_old = since is not None and all(offer.version < since for offer in named_offers)
+    if not named or are_all_too_old:
         raise ExportError(
             f"there is no release to export{f' since {since}' if since else ''}",
             "list the releases",
@@ -89,13 +94,14 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     for name in named:
         if chosen[name] and not _has_architecture(chosen[name], filters[name]):
             raise ExportError(
-                f"the source has no release of {name} for {' or '.join(own.architectures)}",
+                f"the source has no release of {name} for {' or '.join(own_filter.architectures)}",
                 "leave out --arch, or export from the whole repository",
             )
     targets = [_find(session, path) for path in session.targets.targets]
     documents = {_TIMESTAMP: session.timestamp_bytes()}
 
     def keep(path: str, limit: int) -> bytes | None:
+        """Fetch a file, and add it to the export."""
         data = session.unsigned(path, limit)
         if data is not None:
             documents[path] = data
@@ -108,7 +114,8 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     # Oldest first, so that a new release changes only the export's last manifests.
     offers = [(channel.name, offer) for channel in channels for offer in channel.offers]
     for name, offer in sorted(offers, key=lambda pair: (pair[1].version, pair[0])):
-        targets.append(manifest := _find(session, target_path(name, offer.version, MANIFEST)))
+        manifest = _find(session, target_path(name, offer.version, MANIFEST))
+        targets.append(manifest)
         if offer in chosen[name]:
             targets += _release_files(session, name, offer, manifest, filters[name])
             if not reproductions.copy_statements(offer.version, keep):
@@ -116,7 +123,7 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
                     f"{offer.version} has too many statements of rebuilders for an export",
                     f"remove those of unknown keys from reproductions/{offer.version}",
                 )
-            list(RESULTS.fetch(offer.version, keep))
+            list(RESULTS.fetch(offer.version, keep))  # `keep` adds each test result.
     for name, kept in chosen.items():
         targets += _supplements(session, name, kept)
     roots = (n for n in range(session.root.version + 1) if f"metadata/{n}.root.json" in documents)
@@ -136,22 +143,26 @@ def source_catalog(session: Session) -> Catalog | None:
 
 
 def _release_files(
-    session: Session, channel: str, offer: Offer, manifest: Target, own: Filter
+    session: Session, channel: str, offer: Offer, manifest: Target, channel_filter: Filter
 ) -> Iterator[Target]:
     omitted = set()
-    if own.without_kinds or own.without_architectures:
+    if channel_filter.without_kinds or channel_filter.without_architectures:
         artifacts = parse_manifest(session.read(manifest), manifest.path).artifacts
-        omitted = {each.name for each in artifacts if own.omits(each.kind)}
+        omitted = {file.name for file in artifacts if channel_filter.omits(file.kind)}
     for target in session.files(channel, offer.version):
         if target.path.rpartition("/")[2].removesuffix(SUFFIX) not in omitted:
             yield target
     for delta in session.differences(channel, offer.version):
-        if delta.variant.architecture.name not in own.without_architectures:
+        if delta.variant.architecture.name not in channel_filter.without_architectures:
             yield delta.target
 
 
-def _has_architecture(offers: Sequence[Offer], own: Filter) -> bool:
-    return any(name in own.architectures for each in offers for name in each.architecture_names)
+def _has_architecture(offers: Sequence[Offer], channel_filter: Filter) -> bool:
+    return any(
+        name in channel_filter.architectures
+        for offer in offers
+        for name in offer.architecture_names
+    )
 
 
 def _supplements(session: Session, channel: str, offers: Sequence[Offer]) -> Iterator[Target]:

@@ -51,8 +51,8 @@ class Filter:
         """Return the filter that leaves out whatever either of the two does."""
         since = max(filter(None, (self.since, other.since)), default=None)
         kinds = self.without_kinds | other.without_kinds
-        others = self.without_architectures | other.without_architectures
-        return Filter(since, kinds, self.even_current or other.even_current, others)
+        without_architectures = self.without_architectures | other.without_architectures
+        return Filter(since, kinds, self.even_current or other.even_current, without_architectures)
 
     @property
     def architectures(self) -> tuple[str, ...]:
@@ -71,7 +71,8 @@ class Filter:
     def offers(self, offers: Sequence[Offer]) -> list[Offer]:
         """Return the releases whose files are kept. Both lists are newest first.
 
-        Machines install the newest release, or one before it until one is rolled out to all.
+        An older release than `since` is kept while machines may still install it: if no newer one
+        is rolled out to all of them, or if it is the barrier of a newer one.
         """
         kept: list[Offer] = []
         for offer in offers:  # newest first, so a barrier comes after what needs it
@@ -89,15 +90,22 @@ def recorded(catalog: Catalog | None, channel: str) -> Filter:
     """Return the filter with which a channel was exported. Raises StrakeError."""
     if catalog is None:
         return Filter()
-    if catalog.omitted is None:
+    if catalog.omitted is None:  # The first format has only the command line's options, as text.
         given = re.search(r"--since (\S+)", catalog.filters)
         kinds = installation_kinds() if "--updates-only" in catalog.filters else frozenset()
-        return Filter(parse_version(given[1]) if given else None, kinds, bool(given))
-    found = catalog.omitted.get(channel, Omitted())
-    since = parse_version(found.since) if found.since else None
-    marked = {each for each in found.kinds if each.startswith(_ARCHITECTURE)}
-    others = frozenset(each.removeprefix(_ARCHITECTURE) for each in marked)
-    return Filter(since, frozenset(found.kinds) - marked, found.even_current, others)
+        return Filter(parse_version(given[1]) if given else None, kinds, even_current=bool(given))
+    omitted = catalog.omitted.get(channel, Omitted())
+    since = parse_version(omitted.since) if omitted.since else None
+    architecture_marks = {kind for kind in omitted.kinds if kind.startswith(_ARCHITECTURE)}
+    without_architectures = frozenset(
+        kind.removeprefix(_ARCHITECTURE) for kind in architecture_marks
+    )
+    return Filter(
+        since,
+        frozenset(omitted.kinds) - architecture_marks,
+        omitted.even_current,
+        without_architectures,
+    )
 
 
 def installation_kinds() -> frozenset[str]:

@@ -84,34 +84,37 @@ def export(
     Raises:
         StrakeError: the export failed. The tag is where it was.
     """
-    before = None if overwrite else _earlier_export(session, destination)
-    earlier = _catalog_in(destination, before) if before else None
-    shared = set(before.channels if before else ()) & set(session.channel_names())
-    held = {name: recorded(earlier, name) for name in sorted(shared)}
-    others = {name: replace(each, even_current=False) for name, each in held.items()}
+    earlier_head = None if overwrite else _earlier_export(session, destination)
+    earlier_catalog = _catalog_in(destination, earlier_head) if earlier_head else None
+    earlier_channels = set(earlier_head.channels if earlier_head else ())
+    shared = earlier_channels & set(session.channel_names())
+    earlier_filters = {name: recorded(earlier_catalog, name) for name in sorted(shared)}
+    others = {
+        name: replace(earlier_filter, even_current=False)
+        for name, earlier_filter in earlier_filters.items()
+    }
     contents = collect(session, selection, others)
-    if lost := set(before.channels if before else ()) - set(contents.releases):
+    if lost := earlier_channels - set(contents.releases):
         raise ExportError(
             f"{destination} has channels that the source lacks: {', '.join(sorted(lost))}", _REPLACE
         )
-    for name, each in held.items():
-        if not contents.releases[name] and each.offers(session.channel(name).offers):
+    for name, earlier_filter in earlier_filters.items():
+        if not contents.releases[name] and earlier_filter.offers(session.channel(name).offers):
             raise ExportError(
                 f"the source was exported without any release of {name}, which {destination} has",
                 "export the source again, or pass --replace",
             )
 
-    files: dict[File, Chunks] = {
-        File(f"targets/{target.location}", target.sha256, target.size): partial(
-            session.stream, target
-        )
-        for target in contents.targets
-    }
+    files: dict[File, Chunks] = {}
+    for target in contents.targets:
+        file = File(f"targets/{target.location}", target.sha256, target.size)
+        files[file] = partial(session.stream, target)
     documents = {File.of(path, data): data for path, data in sorted(contents.documents.items())}
     catalog = _catalog_of(contents, documents).encode()
     config = File.of("the catalog", catalog)
     head = Head(contents.timestamp, contents.root, config.sha256, tuple(sorted(contents.releases)))
-    if (count := len(files) + len(documents)) > artifact.MAX_FILES:
+    count = len(files) + len(documents)
+    if count > artifact.MAX_FILES:
         raise ExportError(
             f"{count} files are too many for one export, which holds {artifact.MAX_FILES}",
             "leave out old releases with --since",
@@ -139,12 +142,14 @@ def export(
 
 def _catalog_of(contents: Contents, documents: Iterable[File]) -> Catalog:
     filters = sorted(contents.filters.items())
-    texts = {str(each) for _, each in filters}
-    by_channel = ", ".join(f"{each} for {name}" for name, each in filters if str(each))
+    texts = {str(channel_filter) for _, channel_filter in filters}
+    by_channel = ", ".join(
+        f"{channel_filter} for {name}" for name, channel_filter in filters if str(channel_filter)
+    )
     return Catalog(
         {file.path: file.sha256 for file in documents},
         texts.pop() if len(texts) == 1 else by_channel,
-        {name: each.record() for name, each in filters},
+        {name: channel_filter.record() for name, channel_filter in filters},
     )
 
 
@@ -180,7 +185,8 @@ def _earlier_export(session: Session, destination: Destination) -> Head | None:
         raise ExportError(f"{destination} holds releases that other keys have signed", _REPLACE)
     # After a rotation of the timestamp key, versions may start again.
     is_newer = timestamp.signed.version > session.timestamp.version
-    if not its_root or (is_newer and is_signed_under(session.root)):
+    source_lacks_its_root = not its_root
+    if source_lacks_its_root or (is_newer and is_signed_under(session.root)):
         raise ExportError(
             f"{destination} has newer metadata than the source, and machines refuse older metadata",
             "export from the current repository, or pass --replace",

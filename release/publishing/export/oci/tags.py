@@ -30,8 +30,12 @@ def name(tag: str, number: int) -> str:
 def plan(held: Mapping[int, str], old: Collection[str], new: Sequence[str]) -> Plan:
     """Return how to get from the manifests `old` to `new`. `held` is what the tags name now."""
     needed = {*old, *new}
-    keepers = {digest: n for n, digest in sorted(held.items(), reverse=True) if digest in needed}
-    free = (number for number in itertools.count() if number not in keepers.values())
-    before = {next(free): digest for digest in new if digest not in keepers}
-    after = {n: new[0] for n, digest in {**held, **before}.items() if digest not in new}
+    # Each needed manifest that has tags keeps the one with the lowest number.
+    highest_first = sorted(held.items(), reverse=True)
+    kept_tags = {digest: number for number, digest in highest_first if digest in needed}
+    free_numbers = (number for number in itertools.count() if number not in kept_tags.values())
+    untagged = [digest for digest in new if digest not in kept_tags]
+    before = dict(zip(free_numbers, untagged, strict=False))
+    # Afterwards, each spare tag becomes a second name for the first new manifest.
+    after = {number: new[0] for number, digest in {**held, **before}.items() if digest not in new}
     return Plan(before, after)

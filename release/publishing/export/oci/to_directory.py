@@ -87,23 +87,28 @@ class DirectoryDestination:
         ours = File.of("", index).descriptor(artifact.INDEX)
         old = self._entries()
         replaced = self._reachable([entry for entry in old if _is_ours(entry)])
-        entries = [
-            e for e in old if _name(e) != DEFAULT_TAG and (_name(e) or _sha(e) not in replaced)
-        ]
+        # Other images stay, but not an entry without a name that is a part of the earlier export.
+        others = (entry for entry in old if not _is_ours(entry))
+        entries = [entry for entry in others if _name(entry) or _sha(entry) not in replaced]
         entries.append({**ours, "annotations": {REF_NAME: DEFAULT_TAG}})
         document = {"schemaVersion": 2, "mediaType": artifact.INDEX, "manifests": entries}
         self._write(LAYOUT_INDEX, artifact.encode(document))
         needed = self._reachable(entries)
         for path in self._blobs.iterdir():
-            with suppress(ValueError):
+            with suppress(ValueError):  # The file is not named like a blob.
                 if artifact.checked_sha256(path.name) not in needed:
                     path.unlink()
         files.sync_directory(self._blobs)
 
     def _entries(self) -> list[dict[str, Any]]:
+        """Return the well-formed entries of the layout's index, or none if it is unreadable."""
         with suppress(*_UNREADABLE):
             entries = json.loads((self._directory / LAYOUT_INDEX).read_bytes())["manifests"]
-            return [e for e in entries if _sha(e).isalnum() and isinstance(_name(e), str)]
+            return [
+                entry
+                for entry in entries
+                if _sha(entry).isalnum() and isinstance(_name(entry), str)
+            ]
         return []
 
     def _reachable(self, entries: list[dict[str, Any]]) -> set[str]:
@@ -112,7 +117,8 @@ class DirectoryDestination:
         while entries:
             *entries, entry = entries
             with suppress(*_UNREADABLE):
-                if (digest := artifact.digest_of(entry)) not in found:
+                digest = artifact.digest_of(entry)
+                if digest not in found:
                     found.add(digest)
                     document = json.loads((self._blobs / digest).read_bytes())
                     entries += document.get("manifests", ())

@@ -121,11 +121,12 @@ class RegistryDestination:
             )
         new = {File.of("", manifest).sha256: manifest for manifest in manifests}
         old = artifact.listed(self.current() or b"")
-        plan = tags.plan(self._tagged(len(old) + len(new)), old, list(new))
+        tag_count = len(old) + len(new)
+        plan = tags.plan(self._tagged(tag_count), old, list(new))
         for number, digest in plan.before.items():
             self._put_manifest(tags.name(tag, number), artifact.MANIFEST, new[digest])
         self._put_manifest(tag, artifact.INDEX, index)
-        if self.current() != index or new.keys() - self._tagged(len(old) + len(new)).values():
+        if self.current() != index or new.keys() - self._tagged(tag_count).values():
             raise ExportError(
                 f"{self} does not serve what was pushed",
                 "another export may be running, or a cache is in the way; export again",
@@ -142,7 +143,11 @@ class RegistryDestination:
             raise ExportError(f"{self} does not serve what was pushed", "export again")
 
     def _tagged(self, at_least: int) -> dict[int, str]:
-        """Return the digests that the series of tags names. A retention rule may have left gaps."""
+        """Return the digests that the series of tags names, by the tag's number.
+
+        A retention rule may have left gaps, so a missing tag ends the search only from the number
+        `at_least` on.
+        """
         held = {}
         for number in range(_LAST_TAG + 1):
             tag = tags.name(self._registry.reference.tag, number)
@@ -154,7 +159,9 @@ class RegistryDestination:
 
     def _digest(self, tag: str) -> str | None:
         digest = self._registry.digest(tag)
-        return File.of("", self._get(f"manifests/{tag}")).sha256 if digest == "" else digest
+        if digest == "":  # The tag exists, but the registry does not report its digest.
+            return File.of("", self._get(f"manifests/{tag}")).sha256
+        return digest
 
     def _get(self, path: str) -> bytes:
         try:
@@ -191,7 +198,8 @@ class RegistryDestination:
                 pause = next(pauses, None) if error.transient else None
                 if pause is None:
                     raise self._failure(what, error) from error
-                self._sleep(min(getattr(error, "retry_after_s", 0), _MAX_RETRY_AFTER_S) or pause)
+                requested_pause = min(getattr(error, "retry_after_s", 0), _MAX_RETRY_AFTER_S)
+                self._sleep(requested_pause or pause)
 
     def _failure(self, what: str, error: HttpError | DownloadError) -> ExportError:
         status = getattr(error, "status", 0) or getattr(error, "status_code", 0)

@@ -68,28 +68,27 @@ def export(
         OstreeError: the directory holds something else, or is damaged beyond repair.
         TrustError: a file of a release does not match the signed metadata.
     """
-    wanted: dict[str, list[_Build]] = {name: [] for name in channels}
+    wanted: dict[str, list[_Build]] = {name: [] for name in channels}  # By ref, oldest first.
     for build in _builds(session, channels):
         wanted.setdefault(build.ref, []).insert(0, build)
     with Store.opened(directory) as store:
         before = {ref: store.history(ref) for ref in store.refs()}
         # A ref whose releases have all been withdrawn must go too.
-        wanted |= {r: [] for r in before if r not in wanted and r.partition("/")[2] in channels}
-        roots = {each.manifest: each.root for commits in before.values() for each in commits}
+        for ref in before:
+            if ref.partition("/")[2] in channels:  # The ref is ARCHITECTURE/CHANNEL.
+                wanted.setdefault(ref, [])
+        # The root directory of each build whose files are stored already, by the build's key.
+        roots = {commit.manifest: commit.root for commits in before.values() for commit in commits}
         after = dict(before)
         for ref, offered in wanted.items():
-            _check_same_releases(before.get(ref, []), offered, directory)
-            exported = {each.manifest for each in before.get(ref, [])}
-            builds = []
-            for build in offered:
-                slot = build.variant.kind("slot")
-                if build.key in exported or not channel_log.is_pruned(session, build.entry, slot):
-                    builds.append(build)
-                else:
-                    report(f"left out {build.version} of {ref}: retention has removed its image")
-            commits = kept_commits(before.get(ref, []), [each.version for each in builds])
-            done = {commit.version for commit in commits}
-            for build in (each for each in builds if each.version not in done):
+            earlier = before.get(ref, [])
+            _check_same_releases(earlier, offered, directory)
+            builds = _exportable(session, offered, earlier, report)
+            commits = kept_commits(earlier, [build.version for build in builds])
+            kept_versions = {commit.version for commit in commits}
+            for build in builds:
+                if build.version in kept_versions:
+                    continue
                 if build.key not in roots:
                     report(f"writing the files of {build.variant.suffixed(build.version)}")
                     roots[build.key] = _add_tree(store, session, build)
@@ -97,24 +96,43 @@ def export(
                 store.add_metadata(Kind.COMMIT, commits[-1].encode())
                 store.publish_objects()
             after[ref] = commits
-        _repair(store, session, [each for commits in after.values() for each in commits], report)
+        all_commits = [commit for commits in after.values() for commit in commits]
+        _repair(store, session, all_commits, report)
         _publish(store, after, report)
-        live = {each.checksum() for commits in after.values() for each in commits}
+        live = {commit.checksum() for commit in all_commits}
         if removed := store.remove_broken_commits(live):
             report(f"removed damaged commits that no channel has any longer: {removed}")
     return {
         name: [
             ExportedRelease(
-                each.version,
-                each.checksum().hex(),
-                each not in before.get(name, ()),
-                each.content_checksum().hex(),
-                all(build.version != each.version for build in wanted[name]),
+                version=commit.version,
+                commit=commit.checksum().hex(),
+                new=commit not in before.get(name, ()),
+                content=commit.content_checksum().hex(),
+                withdrawn=all(build.version != commit.version for build in wanted[name]),
             )
-            for each in reversed(after[name])
+            for commit in reversed(after[name])
         ]
         for name in wanted
     }
+
+
+def _exportable(
+    session: Session,
+    offered: Sequence[_Build],
+    earlier: Sequence[Commit],
+    report: Callable[[str], None],
+) -> list[_Build]:
+    """Return the builds that have an `earlier` commit, or whose root slot is still published."""
+    exported = {commit.manifest for commit in earlier}
+    builds = []
+    for build in offered:
+        slot = build.variant.kind("slot")
+        if build.key in exported or not channel_log.is_pruned(session, build.entry, slot):
+            builds.append(build)
+        else:
+            report(f"left out {build.version} of {build.ref}: retention has removed its image")
+    return builds
 
 
 def _builds(session: Session, channels: Sequence[str]) -> Iterator[_Build]:
@@ -131,14 +149,15 @@ def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Com
     A ref never points at a withdrawn release, but moves back. A withdrawn release in the middle
     stays, because removing it would change the IDs of all later commits.
     """
-    kept = offered = 0
+    kept_count = 0
+    next_version = 0  # The index in `versions` of the release that must come next.
     for count, commit in enumerate(commits, 1):
         if commit.version in versions:
-            if commit.version != versions[offered]:
+            if commit.version != versions[next_version]:
                 break  # an older release has entered the channel, and must come first
-            kept = count
-            offered = offered + 1
-    return list(commits[:kept])
+            kept_count = count
+            next_version += 1
+    return list(commits[:kept_count])
 
 
 def _check_same_releases(
@@ -146,7 +165,7 @@ def _check_same_releases(
 ) -> None:
     digests = {build.version: build.key for build in builds}
     for commit in commits:
-        if digests.get(commit.version, commit.manifest) != commit.manifest:
+        if commit.version in digests and digests[commit.version] != commit.manifest:
             raise OstreeError(
                 f"{directory} holds a different release {commit.version}, from another repository",
                 "export to an empty directory",
@@ -162,7 +181,8 @@ def _repair(
             store.check(commit.root)
         except OstreeError as error:
             builds = _builds(session, session.channel_names())
-            if build := next((each for each in builds if each.key == commit.manifest), None):
+            build = next((build for build in builds if build.key == commit.manifest), None)
+            if build:
                 report(f"repairing the files of {commit.version}: {error.message}")
                 _add_tree(store, session, build)
                 store.publish_objects()

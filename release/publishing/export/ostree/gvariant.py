@@ -2,6 +2,9 @@
 
 A type is a signature such as `a(say)`. Numbers are `int`, `s` is `str`, `ay` is `bytes`, other
 arrays are lists, structures and dictionary entries are tuples, and `v` is (signature, value).
+
+A container is its items, each padded to its alignment, and then its *framing offsets*: the end of
+each item whose size varies. An offset has 1, 2, 4 or 8 bytes, depending on the container's size.
 """
 
 import functools
@@ -67,7 +70,8 @@ def _encode(kind: _Type, value: Any) -> bytes:
     if kind.code == "s":
         return str(value).encode() + b"\0"
     if kind.code == "v":
-        return encode(*value) + b"\0" + str(value[0]).encode()
+        signature, inner = value
+        return encode(signature, inner) + b"\0" + str(signature).encode()
     is_array = kind.code == "a"
     if is_array and kind.members[0].code == "y":
         return bytes(value)
@@ -81,7 +85,9 @@ def _encode(kind: _Type, value: Any) -> bytes:
     if kind.size:
         return bytes(body).ljust(kind.size, b"\0")
     if not is_array:  # a structure stores its offsets in reverse, without that of its last member
-        ends = (ends if members[-1].size else ends[:-1])[::-1]
+        if not members[-1].size:
+            ends.pop()
+        ends.reverse()
     return _framed(bytes(body), ends)
 
 
@@ -102,18 +108,18 @@ def _decode(kind: _Type, data: bytes) -> Any:
         return _decode_array(kind.members[0], data)
     width = _offset_size(data)
     items = []
-    at = 0
-    frame = len(data)
+    end = 0
+    offsets_start = len(data)
     for index, member in enumerate(kind.members, 1):
-        start = _aligned(at, member.alignment)
+        start = _aligned(end, member.alignment)
         if member.size:
-            at = start + member.size
+            end = start + member.size
         elif index == len(kind.members):
-            at = frame
+            end = offsets_start
         else:
-            frame -= width
-            at = int.from_bytes(data[frame : frame + width], "little")
-        items.append(_decode(member, data[start:at]))
+            offsets_start -= width
+            end = int.from_bytes(data[offsets_start : offsets_start + width], "little")
+        items.append(_decode(member, data[start:end]))
     return tuple(items)
 
 
@@ -125,7 +131,9 @@ def _decode_array(element: _Type, data: bytes) -> bytes | list[Any]:
         ends = range(element.size, len(data) + 1, element.size)
     else:
         width = _offset_size(data)
-        places = range(int.from_bytes(data[-width:], "little"), len(data), width)
+        # The last offset is the end of the last item, and so the start of the offsets.
+        offsets_start = int.from_bytes(data[-width:], "little")
+        places = range(offsets_start, len(data), width)
         ends = [int.from_bytes(data[at : at + width], "little") for at in places]
     starts = (_aligned(end, element.alignment) for end in (0, *ends))
     return [_decode(element, data[start:end]) for start, end in zip(starts, ends, strict=False)]

@@ -169,14 +169,16 @@ def dirmeta(attributes: Attributes) -> bytes:
 
 def dirtree(files: Mapping[str, bytes], directories: Mapping[str, Directory]) -> bytes:
     """Return the object that lists a directory's entries."""
-    below = [(name, *directory) for name, directory in sorted(directories.items())]
-    return encode(_DIRTREE, (sorted(files.items()), below))
+    subdirectories = [(name, *directory) for name, directory in sorted(directories.items())]
+    return encode(_DIRTREE, (sorted(files.items()), subdirectories))
 
 
 def parse_dirtree(data: bytes) -> tuple[list[bytes], list[Directory]]:
     """Return the checksums of a directory's files, and its subdirectories."""
-    files, below = decode(_DIRTREE, data)
-    return [checksum for _, checksum in files], [Directory(tree, meta) for _, tree, meta in below]
+    files, subdirectories = decode(_DIRTREE, data)
+    return [checksum for _, checksum in files], [
+        Directory(tree, meta) for _, tree, meta in subdirectories
+    ]
 
 
 def summary(heads: Mapping[str, Commit], deltas: Mapping[str, bytes]) -> bytes:

@@ -20,6 +20,7 @@ FALLBACK_SIZE = 4 << 20
 
 _SUPERBLOCK = f"(a{{sv}}tayay{COMMIT}aya(uayttay)a(yaytt))"
 _PART = f"(a(uuu)a{XATTRS}ayay)"
+_PART_VERSION = 0
 _XZ = b"x"
 _OPEN_SPLICE_AND_CLOSE = b"S"
 
@@ -50,7 +51,7 @@ def _is_intact(store: Store, superblock: Path) -> bool:
         data = superblock.read_bytes()
         if hashlib.sha256(data).digest() not in (store.directory / "summary").read_bytes():
             return False
-        *_, parts, _ = decode(_SUPERBLOCK, data)
+        *_, parts, _fallbacks = decode(_SUPERBLOCK, data)
         return all(
             files.sha256(superblock.with_name(str(number))) == checksum.hex()
             for number, (_, checksum, *_) in enumerate(parts)
@@ -62,20 +63,28 @@ def _is_intact(store: Store, superblock: Path) -> bool:
 def _write(store: Store, directory: str, commit: Commit, added: Sequence[ObjectName]) -> None:
     small: list[_Object] = []
     fallbacks = []
-    for each in added:
+    for object_name in added:
         value: File | bytes
-        value = store.read_file(each) if each.kind is Kind.FILEZ else store.read_metadata(each)
+        value = (
+            store.read_file(object_name)
+            if object_name.kind is Kind.FILEZ
+            else store.read_metadata(object_name)
+        )
         if isinstance(value, File) and len(value.content) > FALLBACK_SIZE:
-            fallbacks.append((*each, store.path(each).stat().st_size, len(value.content)))
+            fallbacks.append(
+                (*object_name, store.path(object_name).stat().st_size, len(value.content))
+            )
         else:
-            small.append((each, value))
+            small.append((object_name, value))
     parts = []
     for number, group in enumerate(_groups(small)):
         part = _XZ + lzma.compress(_payload(group))
         store.write(f"{directory}/{number}", part)
-        names = b"".join(bytes([each.kind]) + each.checksum for each, _ in group)
+        names = b"".join(
+            bytes([object_name.kind]) + object_name.checksum for object_name, _ in group
+        )
         size = sum(len(_content(value)) for _, value in group)
-        parts.append((0, hashlib.sha256(part).digest(), len(part), size, names))
+        parts.append((_PART_VERSION, hashlib.sha256(part).digest(), len(part), size, names))
     metadata = [("ostree.endianness", ("y", ord("l")))]
     head = (metadata, swapped(commit.timestamp, 8), commit.parent, commit.checksum())
     superblock = encode(_SUPERBLOCK, (*head, commit.fields(), b"", parts, fallbacks))
@@ -86,18 +95,24 @@ def _groups(objects: Sequence[_Object]) -> Iterator[list[_Object]]:
     """Split objects into parts of at most `PART_SIZE` bytes."""
     group: list[_Object] = []
     size = 0
-    for each in objects:
-        if group and size + len(_content(each[1])) > PART_SIZE:
+    for object_name, value in objects:
+        length = len(_content(value))
+        if group and size + length > PART_SIZE:
             yield group
             group = []
             size = 0
-        group.append(each)
-        size += len(_content(each[1]))
+        group.append((object_name, value))
+        size += length
     if group:
         yield group
 
 
 def _payload(group: Sequence[_Object]) -> bytes:
+    """Return a part: tables of modes and of xattrs, all contents, and an operation for each object.
+
+    An operation has the object's length and its offset in the contents. For a file, these follow
+    its indices in the two tables.
+    """
     modes: dict[object, int] = {}
     xattrs: dict[object, int] = {}
     data = bytearray()
@@ -105,8 +120,9 @@ def _payload(group: Sequence[_Object]) -> bytes:
     for _, value in group:
         operands = [len(_content(value)), len(data)]
         if isinstance(value, File):
-            mode = modes.setdefault(value.attributes.numbers, len(modes))
-            operands[:0] = mode, xattrs.setdefault(value.attributes.xattrs, len(xattrs))
+            mode_index = modes.setdefault(value.attributes.numbers, len(modes))
+            xattrs_index = xattrs.setdefault(value.attributes.xattrs, len(xattrs))
+            operands = [mode_index, xattrs_index, *operands]
         operations += _OPEN_SPLICE_AND_CLOSE + b"".join(map(_varint, operands))
         data += _content(value)
     return encode(_PART, (list(modes), list(xattrs), data, operations))

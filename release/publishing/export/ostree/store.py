@@ -45,7 +45,7 @@ class Store:
         self.scratch = directory / "tmp/export"
         self._staged: set[ObjectName] = set()
         self._intact: set[ObjectName] = set()
-        self._whole: set[Directory] = set()
+        self._intact_trees: set[Directory] = set()
 
     @classmethod
     @contextmanager
@@ -127,10 +127,10 @@ class Store:
         """Yield the objects of a directory and of everything below it. Raises OstreeError."""
         tree = ObjectName(Kind.DIRTREE, directory.tree)
         yield from (tree, ObjectName(Kind.DIRMETA, directory.meta))
-        checksums, below = parse_dirtree(self.read_metadata(tree))
+        checksums, subdirectories = parse_dirtree(self.read_metadata(tree))
         yield from (ObjectName(Kind.FILEZ, checksum) for checksum in checksums)
-        for each in below:
-            yield from self.reachable(each)
+        for subdirectory in subdirectories:
+            yield from self.reachable(subdirectory)
 
     def check(self, directory: Directory) -> None:
         """Verify a directory and everything below it. Each object is read only once.
@@ -138,17 +138,17 @@ class Store:
         Raises:
             OstreeError: an object is missing or damaged.
         """
-        if directory in self._whole:
+        if directory in self._intact_trees:
             return
-        checksums, below = parse_dirtree(
+        checksums, subdirectories = parse_dirtree(
             self.read_metadata(ObjectName(Kind.DIRTREE, directory.tree))
         )
         self._verify(ObjectName(Kind.DIRMETA, directory.meta))
         for checksum in checksums:
             self._verify(ObjectName(Kind.FILEZ, checksum))
-        for each in below:
-            self.check(each)
-        self._whole.add(directory)
+        for subdirectory in subdirectories:
+            self.check(subdirectory)
+        self._intact_trees.add(directory)
 
     def remove_broken_commits(self, except_for: Collection[bytes]) -> int:
         """Remove the commits of withdrawn releases that have lost objects. Return their number."""
@@ -209,9 +209,8 @@ class Store:
     def _initialize(self) -> None:
         config = self.directory / "config"
         if not config.is_file():
-            if other := next(
-                (each for each in self.directory.iterdir() if each.name != "lost+found"), None
-            ):
+            present = (path for path in self.directory.iterdir() if path.name != "lost+found")
+            if other := next(present, None):
                 raise OstreeError(
                     f"{self.directory} is not an OSTree repository: it contains {other.name}",
                     _START_AGAIN,
@@ -238,7 +237,8 @@ class Store:
 
     def _verify(self, name: ObjectName) -> None:
         if name not in self._intact:
-            (self.read_file if name.kind is Kind.FILEZ else self.read_metadata)(name)
+            read = self.read_file if name.kind is Kind.FILEZ else self.read_metadata
+            read(name)  # This raises if the object is missing or damaged.
             self._intact.add(name)
 
     def _stage(self, name: ObjectName, data: bytes) -> None:
