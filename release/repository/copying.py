@@ -115,6 +115,7 @@ def copy_repository(
         RefusedError: the destination has another repository, or a later state of this one.
         RepositoryError: the source is damaged, or the transfer failed.
     """
+    # If one path contains the other, the outer one sorts first.
     outer, inner = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
     if inner.startswith(outer):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
@@ -124,20 +125,10 @@ def copy_repository(
     # In a restore, it is never an error, because the caller repairs such files afterwards.
     dispensable = live if merge else present
     wanted = files_to_copy(source, state, dispensable)
-    remains = [] if whole or merge else _remains(source, wanted, present)
-    present = {name: size for name, size in present.items() if name not in remains}
+    incomplete = [] if whole or merge else _remains(source, wanted, present)
+    present = {name: size for name, size in present.items() if name not in incomplete}
     if not whole:
-        gone = withdrawn.folders(state)
-        # A file that is no longer live stays in a copy that has it, for the grace period.
-        wanted = {
-            name: size
-            for name, size in wanted.items()
-            if not name.startswith(PACKAGE_ARCHIVE)
-            if not name.startswith("targets/")
-            or name in live
-            or name in present
-            or withdrawn.is_kept(name, gone)
-        }
+        wanted = _for_machines(wanted, state, live, present)
     if whole and (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
     old_timestamp = require_successor(source, state, destination, present)
@@ -169,8 +160,8 @@ def copy_repository(
     if not dry_run:
         on_total(sum(to_send.values()))
         stage = f"{_STAGE}{secrets.token_hex(4)}"
-        if remains:
-            destination.remove(remains)
+        if incomplete:
+            destination.remove(incomplete)
         try:
             with destination.receiving() as archive:
                 _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
@@ -181,13 +172,27 @@ def copy_repository(
         except RepositoryError:
             # A backup or a restore keeps what has arrived, and its next attempt goes on from there.
             new = [] if whole or merge else [name for name in to_send if name not in present]
-            _take_back(
-                destination, old_timestamp, stage, [n for n in new if _is_immutable(n, to_send[n])]
-            )
+            unstaged = [name for name in new if _is_immutable(name, to_send[name])]
+            _take_back(destination, old_timestamp, stage, unstaged)
             raise
         destination.run(f"sh -e {stage}/.commit")
     size = sum(to_send.values())
     return CopyReport(len(to_send), size, len(obsolete), tuple(sorted(damaged)), tuple(deferred))
+
+
+def _for_machines(
+    sizes: Mapping[str, int], state: State, live: Set[str], present: Collection[str]
+) -> dict[str, int]:
+    """Leave out the files that a copy for machines does not need. `present` are those it has."""
+    withdrawn_folders = withdrawn.folders(state)
+
+    def is_wanted(name: str) -> bool:
+        if not name.startswith("targets/"):
+            return not name.startswith(PACKAGE_ARCHIVE)
+        # A file that is no longer live stays in a copy that has it, for the grace period.
+        return name in live or name in present or withdrawn.is_kept(name, withdrawn_folders)
+
+    return {name: size for name, size in sizes.items() if is_wanted(name)}
 
 
 def _remains(source: Store, sizes: Mapping[str, int], present: Mapping[str, int]) -> list[str]:

@@ -77,10 +77,10 @@ def delta_sources(
     """
     if channel is None or (channel.current and channel.current.version > version):
         return ()
-    known = {each.version for each in channel.offers}
-    known |= {each.version for each in channel.withdrawn}
-    newest = sorted((each for each in known if each < version), reverse=True)[:MAX_DELTA_SOURCES]
-    return tuple(each for each in newest if barrier is None or each >= barrier)
+    known = {offer.version for offer in channel.offers}
+    known |= {withdrawal.version for withdrawal in channel.withdrawn}
+    newest = sorted((old for old in known if old < version), reverse=True)[:MAX_DELTA_SOURCES]
+    return tuple(old for old in newest if barrier is None or old >= barrier)
 
 
 def generate_deltas(

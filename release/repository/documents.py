@@ -107,7 +107,9 @@ def with_state(releases: Targets, old: ChannelState, new: ChannelState) -> Targe
         else:
             changed.targets[path] = with_offer(Targets(), new.name, offer).targets[path]
     if new.listing.withdrawn:
-        changed.unrecognized_fields[WITHDRAWN] = [w.as_fields() for w in new.listing.withdrawn]
+        changed.unrecognized_fields[WITHDRAWN] = [
+            withdrawal.as_fields() for withdrawal in new.listing.withdrawn
+        ]
     return changed
 
 
@@ -118,9 +120,10 @@ def merge_archive(newest: Targets | None, archive: Targets | None) -> Targets:
     for role in roles:
         new.targets |= role.targets
         new.unrecognized_fields |= role.unrecognized_fields
-    if withdrawn := [
+    withdrawn = [
         withdrawal for role in roles for withdrawal in role.unrecognized_fields.get(WITHDRAWN, ())
-    ]:
+    ]
+    if withdrawn:
         new.unrecognized_fields[WITHDRAWN] = withdrawn
     return new
 
@@ -136,6 +139,7 @@ def split_archive(
 
     The channel role also delegates to a role for each kind in `supplements`, such as `advisories`.
     """
+    # `versions` is newest first, but `withdrawn` has its newest entries at the end.
     versions = sorted((_version(path) for path in releases.targets), reverse=True)
     withdrawn = releases.unrecognized_fields.get(WITHDRAWN, [])
     newest = _part(
@@ -199,7 +203,9 @@ def delegations(
     paths = {
         release_role(channel, version): target_path(channel, version, "*") for version in versions
     }
-    paths |= {supplement_role(channel, k): target_path(channel, k, "*") for k in supplements}
+    paths |= {
+        supplement_role(channel, kind): target_path(channel, kind, "*") for kind in supplements
+    }
     paths |= {name: ROLE_PATHS.format(role=channel) for name in other_roles}
     keyids = [key.keyid for key in keys.keys]
     roles = {

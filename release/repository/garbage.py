@@ -89,12 +89,11 @@ def collect_garbage(
             return GcResult()
         live = frozenset(live_files(state))
         withdrawn_folders = withdrawn.folders(state)
+        not_live = store.sizes(store.metadata, live) | store.sizes(store.targets, live)
         # The files that are neither live, nor kept for one of the reasons above.
         sizes = {
             path: size
-            for path, size in (
-                store.sizes(store.metadata, live) | store.sizes(store.targets, live)
-            ).items()
+            for path, size in not_live.items()
             if not is_root(path.rpartition("/")[2])
             if not withdrawn.is_kept(path, withdrawn_folders)
             if not (store.is_bucket and is_ahead(state, path))

@@ -63,8 +63,9 @@ def move(
     """
     source = repository.store
     target = Store(destination)
-    places = sorted(f"{path.resolve()}/" for path in (source.directory, destination))
-    if places[1].startswith(places[0]):
+    # If one path contains the other, the outer one sorts first.
+    outer, inner = sorted(f"{path.resolve()}/" for path in (source.directory, destination))
+    if inner.startswith(outer):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     # A directory stays locked against publishers. A bucket needs only the right to read.
     with nullcontext() if source.is_bucket else source.transaction():
@@ -111,7 +112,8 @@ def restore(repository: Repository, copy: Path) -> list[str]:
     with store.transaction():
         state = repository.state()
         present = store.sizes(store.targets)
-        for name in sorted(set(live_files(state)) - present.keys()) if state else ():
+        lost = sorted(set(live_files(state)) - present.keys()) if state else []
+        for name in lost:
             origin = copy / name
             path = store.directory / name
             sha256 = digest_in(path.name)
@@ -292,7 +294,8 @@ def _copy_all(
         # So an object is copied only within one of these two folders.
         if size > PART_SIZE and folder in ("targets", "sources"):
             known = uploaded.get((folder, sha256))
-            origin = path if known is None else known
+            if known is not None:
+                origin = known
         contents.transfer(origin, target, sha256, size, progress)
         uploaded[folder, sha256] = target
 

@@ -66,9 +66,10 @@ def check(
         return "" if same else f"{address} differs from {path}"
 
     wanted = sorted(set(files) - {store.metadata / TIMESTAMP})
-    if problems := [each for each in in_parallel(problem, wanted) if each]:
-        found = zip(wanted, in_parallel(lambda path: path.is_file(), wanted), strict=True)
-        if lost := [path for path, exists in found if not exists]:
+    problems = [message for message in in_parallel(problem, wanted) if message]
+    if problems:
+        existence = zip(wanted, in_parallel(lambda path: path.is_file(), wanted), strict=True)
+        if lost := [path for path, exists in existence if not exists]:
             raise NotPublicError(
                 f"the repository itself has lost {lost[0]}{_more(len(lost))}",
                 "take what is lost from a mirror's directory or another copy, by repeating the "
@@ -88,6 +89,7 @@ def _more(count: int) -> str:
 
 def _check_range(client: Client, base: str, relative: str, size: int) -> None:
     def is_honoured(offset: int, end: str) -> bool:
+        """Request a range of one byte, and return whether exactly that byte is served."""
         headers = {"Range": f"bytes={offset}-{end}"}
         try:
             with client.open(f"{base}/{quote(relative)}", headers=headers) as response:
@@ -97,13 +99,13 @@ def _check_range(client: Client, base: str, relative: str, size: int) -> None:
         except HttpError as error:
             raise _error(base, f"a range request failed: {error.message}") from error
 
-    if not is_honoured(1, "1"):
+    if not is_honoured(offset=1, end="1"):
         raise NotPublicError(
             f"{base} ignores range requests, so machines download more, and cannot resume",
             "let the server or the CDN pass on the Range header; then check again",
             command="./strake repository probe",
         )
-    if not is_honoured(size - 1, ""):
+    if not is_honoured(offset=size - 1, end=""):
         raise NotPublicError(
             f"{base} ignores ranges without an end, so machines cannot resume a download",
             "on Azure, set the account's DefaultServiceVersion to 2011-08-18 or later; then check "
@@ -113,34 +115,39 @@ def _check_range(client: Client, base: str, relative: str, size: int) -> None:
 
 
 def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:
+    """Wait until the URL serves the current timestamp, and warn if caches may keep it for long."""
     address = f"{base}/metadata/{TIMESTAMP}"
-    waited = 0.0
+    waited_s = 0.0
     failures = 0
     while True:
         try:
             with client.open(address, headers={"Cache-Control": "no-cache"}) as response:
-                policy = response.getheader("Cache-Control") or ""
+                cache_control = response.getheader("Cache-Control") or ""
                 served = response.read_all(LIMITS.timestamp_max_length)
         except HttpError as error:
-            if (isinstance(error, StatusError) and error.status < 500) or failures >= 2:
+            is_refused = isinstance(error, StatusError) and error.status < 500
+            if is_refused or failures >= 2:
                 raise _error(base, error.message) from error
             problem = error.message
         else:
-            if served == (current := store.read(TIMESTAMP) or b""):
+            current = store.read(TIMESTAMP) or b""
+            if served == current:
                 break
             ours = timestamp_version(current)
             theirs = timestamp_version(served)
-            if not 0 < theirs < ours:
+            is_older_version = 0 < theirs < ours  # 0 stands for a malformed timestamp.
+            if not is_older_version:
                 raise _error(base, f"{address} is not this repository's timestamp")
             problem = f"{address} has version {theirs} instead of {ours}"
-        if waited >= WAIT_S:
-            raise _error(base, f"after {waited:.0f} s, {problem}")
+        if waited_s >= WAIT_S:
+            raise _error(base, f"after {waited_s:.0f} s, {problem}")
         if not failures:
             log(f"waiting: {problem}")
         failures += 1
-        waited += _BACKOFF.delay(failures)
+        waited_s += _BACKOFF.delay(failures)
         time.sleep(_BACKOFF.delay(failures))
-    if (age := max(map(int, _MAX_AGE.findall(policy)), default=0)) > WAIT_S:
+    age = max(map(int, _MAX_AGE.findall(cache_control)), default=0)
+    if age > WAIT_S:
         log(f"warning: caches may keep {address} for {age} s; let them obey its no-cache header")
 
 

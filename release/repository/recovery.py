@@ -137,7 +137,9 @@ def take_copy(
 
 def lost_packages(repository: Repository, names: Iterable[str]) -> list[str]:
     """Return the archived packages among `names` that are missing or damaged in the repository."""
-    packages = (n for n in names if n.startswith(PACKAGE_ARCHIVE) and named_digest(Path(n)))
+    packages = (
+        path for path in names if path.startswith(PACKAGE_ARCHIVE) and named_digest(Path(path))
+    )
     return sorted(name for name in packages if not is_intact(repository.store.directory, name))
 
 
@@ -186,11 +188,12 @@ def _set_retention(repository: Repository, keep: int | None, log: Log) -> None:
     owner has since chosen 10, the images of seven releases would be deleted. So the caller passes
     the value that should apply, and the user is told how to get the copy's value.
     """
-    if (found := settings.load(repository.store).keep_releases) != keep:
+    restored = settings.load(repository.store).keep_releases
+    if restored != keep:
         settings.change(repository.store, lambda old: replace(old, keep_releases=keep))
         log(
             "note: the copy's retention is not restored; if you still want it, run "
-            f"`repository configure --keep-releases {found or 'all'}`"
+            f"`repository configure --keep-releases {restored or 'all'}`"
         )
 
 
