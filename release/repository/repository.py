@@ -227,10 +227,8 @@ class Repository:
         overwrite with those of our older state, `shown`.
         """
         for _ in range(_ATTEMPTS):
-            if (
-                timestamp_version(self.store.read(TIMESTAMP) or b"")
-                == shown.timestamp.signed.version
-            ):
+            newest = timestamp_version(self.store.read(TIMESTAMP) or b"")
+            if newest == shown.timestamp.signed.version:
                 return
             shown = self.state() or shown
             self._on_publish(shown)
@@ -239,7 +237,8 @@ class Repository:
         self, edit: Edit, channels: Sequence[str], now: datetime.datetime
     ) -> list[retention.Pruning]:
         """Apply the retention setting to some channels. Return the files for `publish` to drop."""
-        if not (channels and (keep := settings.load(self.store).keep_releases)):
+        keep = settings.load(self.store).keep_releases if channels else None
+        if not keep:
             return []
         approved = self.change(edit, PruneReleases(keep, tuple(channels)), now)
         planned = retention.plan(edit.state, approved.state)

@@ -36,7 +36,7 @@ class Pruning:
     @property
     def size(self) -> int:
         """The size of the files in bytes."""
-        return sum(each.length for each in self.files)
+        return sum(file.length for file in self.files)
 
 
 def pruned_names(role: Targets | None) -> frozenset[str]:
@@ -62,22 +62,31 @@ def plan(state: State, decided: PublishedState) -> list[Pruning]:
         for offer in channel.offers
         if offer.version not in channel.pruned
     }
-    sources = {each for c in channels.values() for each in _delta_sources(state, c, whole)}
-    found = []
+    delta_sources = {
+        version
+        for channel in channels.values()
+        for version in _delta_sources(state, channel, whole)
+    }
+    prunings = []
     for name, channel in channels.items():
         for offer in reversed(channel.offers):
             if offer.version not in decided.channels[name].pruned:
                 continue
-            payload = [blob.name for each in offer.all_files for blob in (each.slot, each.uki)]
+            needed_for_deltas: list[str] = []
+            if offer.version in delta_sources:
+                needed_for_deltas = [
+                    blob.name for variant in offer.all_files for blob in (variant.slot, variant.uki)
+                ]
             role = state.roles[release_role(name, offer.version)].signed
             files = tuple(
                 file
                 for path, file in role.targets.items()
                 if not path.endswith(_DOCUMENTS)
-                and not (offer.version in sources and path.rpartition("/")[2] in payload)
+                and path.rpartition("/")[2] not in needed_for_deltas
             )
-            found += [Pruning(name, offer.version, files)] if files else []
-    return found
+            if files:
+                prunings.append(Pruning(name, offer.version, files))
+    return prunings
 
 
 def apply(edit: Edit, pruning: Pruning) -> None:
@@ -97,4 +106,4 @@ def _delta_sources(state: State, channel: Channel, whole: Collection[Version]) -
     for offer in (offer for offer in channel.offers if offer.version in whole):
         files = state.roles[release_role(channel.name, offer.version)].signed.targets
         origins = (parse_delta(path, file.custom) for path, file in files.items())
-        yield from (origin[0] for origin in origins if origin)
+        yield from (old_version for old_version, _root_hash in filter(None, origins))

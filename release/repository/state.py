@@ -82,10 +82,10 @@ class State:
         """Return the roles that a channel's keys sign: its own, and all that it delegates to."""
         if channel not in self.roles:
             return ()
-        found = {channel: None}
+        found = {channel: None}  # The keys serve as an ordered set.
         # The archive counts even if the channel does not delegate to it, because publishing with
         # the tools of release 351 or older drops that delegation.
-        lists = [channel, *({archive_role(channel)} & self.roles.keys())]
+        lists = [name for name in (channel, archive_role(channel)) if name in self.roles]
         for name in lists:
             found |= dict.fromkeys([name, *delegates(self.roles[name].signed)])
         return tuple(name for name in found if name in self.roles)
@@ -117,7 +117,11 @@ def is_root(name: str) -> bool:
 def later_roots(store: Store, root: Root) -> list[Metadata[Root]]:
     """Return the repository's roots after `root`, as far as each is signed by the one before."""
     found = []
-    while data := store.read(name := f"{root.version + 1}.root.json"):
+    while True:
+        name = f"{root.version + 1}.root.json"
+        data = store.read(name)
+        if not data:
+            break
         try:
             following = _parse(data, Root, name)
             for signer in (root, following.signed):

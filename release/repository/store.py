@@ -179,11 +179,12 @@ class Store:
         """
         top = self.directory.stat()
         status = path.stat()
-        if top.st_mode & stat.S_IWGRP and status.st_gid != top.st_gid:
+        group_write_bit = top.st_mode & stat.S_IWGRP
+        if group_write_bit and status.st_gid != top.st_gid:
             with suppress(PermissionError):
                 os.chown(path, -1, top.st_gid)
                 status = path.stat()
-        shared = top.st_mode & stat.S_IWGRP if status.st_gid == top.st_gid else 0
+        shared = group_write_bit if status.st_gid == top.st_gid else 0
         readable = 0o755 if stat.S_ISDIR(status.st_mode) else 0o644
         path.chmod(stat.S_IMODE(status.st_mode) | readable | shared)
 
@@ -264,7 +265,8 @@ class Store:
         In that context, the folders that the pages read are listed only once, and the small files
         that they need are downloaded in advance. For a directory, the context does nothing.
         """
-        if not isinstance(directory := self.directory, BucketPath):
+        directory = self.directory
+        if not isinstance(directory, BucketPath):
             return nullcontext()
         results = (directory / "qualifications").key
         return directory.bucket.indexed(

@@ -56,9 +56,10 @@ def listed(state: State, channel: str, kind: str) -> dict[str, TargetFile]:
 def read(store: Store, file: TargetFile) -> bytes | None:
     """Return the content of a listed file, or None if it is missing or damaged."""
     path = store.targets / location(file)
-    data = path.read_bytes() if path.is_file() and path.stat().st_size == file.length else None
-    intact = data is not None and hashlib.sha256(data).hexdigest() == file.hashes["sha256"]
-    return data if intact else None
+    if not path.is_file() or path.stat().st_size != file.length:
+        return None
+    data = path.read_bytes()
+    return data if hashlib.sha256(data).hexdigest() == file.hashes["sha256"] else None
 
 
 class Change:
@@ -78,14 +79,19 @@ class Change:
         """Add or replace a file. It is a hard link if another channel has the same one."""
         if not is_file_name(file.name):
             raise RepositoryError(f"{file.name!r} is not a valid name for a published file")
-        fields = {**file.fields, **({"version": str(file.version)} if file.version else {})}
+        fields = dict(file.fields)
+        if file.version:
+            fields["version"] = str(file.version)
         new = self._entry(file.name, hashlib.sha256(file.data).hexdigest(), len(file.data), fields)
         state = self._edit.state
-        others = (listed(state, each, self._kind).get(file.name) for each in state.channel_names())
+        others = (
+            listed(state, channel, self._kind).get(file.name) for channel in state.channel_names()
+        )
         for other in filter(None, others):
             if other.hashes == new.hashes and _is_intact(self._store, other):
                 self._transaction.link(location(other), location(new))
                 break
+        # After a link, this finds the file in place and writes nothing.
         self._transaction.put(location(new), file.data)
         self.files[file.name] = new
 
@@ -123,7 +129,8 @@ def carry_over(
         for fields in (custom_fields(file.custom) for file in lists)
         if fields.get("version") == str(version)
     )
-    for kind in (SOURCES,) if is_outdated else SUPPLEMENTS:
+    kinds = (SOURCES,) if is_outdated else SUPPLEMENTS
+    for kind in kinds:
         change = Change(store, edit, transaction, destination, kind)
         for file in listed(edit.state, source, kind).values():
             if custom_fields(file.custom).get("version") == str(version):

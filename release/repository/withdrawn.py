@@ -29,6 +29,7 @@ _DESCRIPTION = re.compile(
     r".+(\.manifest\.json(\.sigstore\.json)?|\.cdx\.json|-packages\.json|-kernel-inputs.*\.xz"
     r"|\.provenance\.sigstore\.json|-kernel\.(config|json))"
 )
+"""The names of the files that describe a release, and are kept after its withdrawal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +102,10 @@ def _manifest(session: Session, channel: str, version: Version) -> Manifest:
     if not isinstance(bundle.content, MessageSignature):
         raise DamagedError(f"{signature.path} is not the signature of a file")
     digest = bundle.content.sha256.hex()
-    if not session.targets.get_verification_result(channel, role.signed_bytes, role.signatures):
+    is_signed_by_channel = session.targets.get_verification_result(
+        channel, role.signed_bytes, role.signatures
+    )
+    if not is_signed_by_channel:
         with tempfile.TemporaryDirectory() as scratch:
             published_signers(session, Path(scratch)).check_file(bundle, digest, signature.path)
     manifest = parse_manifest(_read(session, path, digest, LIMITS.targets_max_length), path)
