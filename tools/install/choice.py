@@ -29,9 +29,8 @@ def with_dependencies(roots: Iterable[str], controls: Controls) -> list[str]:
             return
         entered.add(name)
         fields = controls[name]
-        for needed in closure.names(
-            f"{fields.get('pre-depends', '')}, {fields.get('depends', '')}"
-        ):
+        relations = f"{fields.get('pre-depends', '')}, {fields.get('depends', '')}"
+        for needed in closure.names(relations):
             for provider in providers.get(needed, ()):
                 visit(provider)
         order.append(name)
@@ -47,17 +46,17 @@ def batches(order: Iterable[str], controls: Controls) -> list[list[str]]:
     dpkg configures a batch before it unpacks the next (Debian Policy 7.2).
     """
     providers = _providers(controls)
-    found = [list[str]()]
+    result: list[list[str]] = [[]]
     for name in order:
         needed = closure.names(controls[name].get("pre-depends", ""))
         if any(
-            provider in found[-1]
+            provider in result[-1]
             for dependency in needed
             for provider in providers.get(dependency, ())
         ):
-            found.append([])
-        found[-1].append(name)
-    return found
+            result.append([])
+        result[-1].append(name)
+    return result
 
 
 def _providers(controls: Controls) -> dict[str, list[str]]:

@@ -116,23 +116,30 @@ def result(spec: StepSpec, store: Path, log: Callable[[str], None]) -> Path:
 
 def _key(spec: StepSpec, packages: _Packages) -> str:
     """Return a digest of all that the outputs depend on. A package's file is named by its hash."""
-    own = spec.inputs["package-files"]
-    ids = install_lock.load(own / install_lock.FILE)
+    package_files = spec.inputs["package-files"]
+    ids = install_lock.load(package_files / install_lock.FILE)
+    file_names_by_set = {
+        set_name: [packages.paths[package].name for package in members]
+        for set_name, members in packages.sets.items()
+    }
     facts = (
-        {
-            name: [packages.paths[package].name for package in packages.sets[name]]
-            for name in packages.sets
-        },
+        file_names_by_set,
         sorted(packages.own),
         install_lock.dump(replace(ids, privileged=())),
         bool(spec.params.get("vary")),
         spec.epoch,
     )
-    inputs = (spec.inputs["install"], spec.inputs["base-config"], _selected(spec), own / DEBCONF)
+    inputs = (
+        spec.inputs["install"],
+        spec.inputs["base-config"],
+        _selected(spec),
+        package_files / DEBCONF,
+    )
     return results.key(json.dumps(facts, sort_keys=True), inputs, Path(__file__))
 
 
 def _selected(spec: StepSpec) -> Path:
+    """Return the directory with the script inputs, which `select_step` has written."""
     (selected,) = (path for name, path in spec.inputs.items() if name.endswith(script_inputs.INPUT))
     return selected
 
@@ -177,10 +184,10 @@ def _install(
     log(f"unpack {len(needed) - len(shipped)} packages of the base")
     present = packages.read(set(needed) - set(shipped), work / "debs")
     before = merge.merge(present, {})
-    static = _configure_base(before, spec)
+    static_accounts = _configure_base(before, spec)
     # A brand may ship one of the tools that the installation needs, such as dpkg itself. That tool
     # must work before dpkg has installed it, so it is unpacked beforehand too.
-    early = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
+    shipped_tools = merge.merge(packages.read(set(tools) & set(shipped), work / "debs"), {})
     inputs = script_inputs.load(_selected(spec))
     # Some of the overlay's files are read by a package's script, such as /etc/locale.gen. Those
     # must be in place before dpkg runs. The others, such as fonts, are for dpkg's triggers.
@@ -188,14 +195,14 @@ def _install(
     apply.overlay(before, [node for path, node in inputs.files.items() if path in settings.reads])
     root = ScratchRoot(work, spec.epoch)
     if spec.params.get("vary"):
-        root = ScratchRoot(work, spec.epoch, _TOMORROW, OTHER_HOST)
-    root.write(early | before, source / "scratch")
+        root = ScratchRoot(work, spec.epoch, time_zone=_TOMORROW, hostname=OTHER_HOST)
+    root.write(shipped_tools | before, source / "scratch")
     root.register(present, controls)
     root.trigger(
         {path: node for path, node in inputs.files.items() if path not in settings.reads},
         inputs.paths,
     )
-    order = [x for x in needed if x in shipped]
+    order = [name for name in needed if name in shipped]
     answers = spec.inputs["package-files"] / DEBCONF
     log(f"install {counted(len(order), 'package')}")
     root.install(
@@ -207,8 +214,8 @@ def _install(
         emulator=_emulator(packages, work),
     )
     after = root.files()
-    result = layer.difference(before, after, settings, packages.own)
-    nodes = dict(result.nodes)
+    difference = layer.difference(before, after, settings, packages.own)
+    nodes = dict(difference.nodes)
     notices = licences.of_packages(after, {name: packages.paths[name] for name in shipped}, None)
     apply.overlay(nodes, [licences.archive(installed.NOTICES, notices)])
     if not set(settings.needs_port_53).isdisjoint(shipped):
@@ -222,10 +229,10 @@ def _install(
             program = file(rule.command.lstrip("/"), script, first_boot.ORIGIN, 0o755)
             apply.overlay(nodes, [program, *first_boot.units(rule, at_every_boot=True)])
     report = replace(
-        result.report,
+        difference.report,
         packages=shipped,
         own_packages=tuple(sorted(packages.own)),
-        static=static,
+        static=static_accounts,
         read=inputs.paths,
     )
     return Installed(nodes, report)
@@ -267,10 +274,8 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
     accounts = sysusers.Accounts()
     files = {path.name: textfile.read(path) for path in source.glob("overlay/usr/lib/sysusers.d/*")}
     static = sysusers.of_base_passwd(
-        *(
-            content(tree, f"usr/share/base-passwd/{name}.master").decode()
-            for name in ("passwd", "group")
-        )
+        content(tree, "usr/share/base-passwd/passwd.master").decode(),
+        content(tree, "usr/share/base-passwd/group.master").decode(),
     )
     # The first definition of a name wins, and `~` makes these files sort after the base's.
     files["~static"] = static

@@ -17,6 +17,7 @@ Truth = bool | None
 """True, False, or None for unknown."""
 
 _TOKEN = re.compile(r"\s*(&&|\|\||!=|<=|>=|[!=<>()]|\"[^\"]*\"|'[^']*'|[A-Za-z0-9_\-./]+)")
+_CONSTANT_OR_MACRO = re.compile(r"[\"'$]|-?\d+$|0x[0-9a-fA-F]+$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +95,9 @@ def evaluate(expr: Expr, config: Mapping[str, str]) -> Truth:
             inner = evaluate(operand, config)
             return None if inner is None else not inner
         case And(left, right):
-            return _join(evaluate(left, config), evaluate(right, config), False)
+            return _join(evaluate(left, config), evaluate(right, config), dominant=False)
         case Or(left, right):
-            return _join(evaluate(left, config), evaluate(right, config), True)
+            return _join(evaluate(left, config), evaluate(right, config), dominant=True)
         case Compare(left, operator, right):
             return _compare(
                 _atom_value(left.text, config),
@@ -126,7 +127,7 @@ def symbols(expr: Expr) -> Iterator[str]:
 
 
 def _is_symbol(text: str) -> bool:
-    return text not in ("y", "n", "m") and not re.match(r"[\"'$]|-?\d+$|0x[0-9a-fA-F]+$", text)
+    return text not in ("y", "n", "m") and not _CONSTANT_OR_MACRO.match(text)
 
 
 def _atom_truth(text: str, config: Mapping[str, str]) -> Truth:
@@ -152,8 +153,10 @@ def _join(left: Truth, right: Truth, dominant: bool) -> Truth:
 def _compare(left: str | None, operator: str, right: str | None) -> Truth:
     if left is None or right is None:
         return None
-    if operator in ("=", "!="):
-        return (left == right) is (operator == "=")
+    if operator == "=":
+        return left == right
+    if operator == "!=":
+        return left != right
     try:
         first = int(left, 0)
         second = int(right, 0)
@@ -170,9 +173,9 @@ def _compare(left: str | None, operator: str, right: str | None) -> Truth:
 
 def _tokens(text: str) -> Iterator[str]:
     position = 0
-    while text[position:].strip():
-        if text[position:].lstrip().startswith("$"):
-            start = position + len(text[position:]) - len(text[position:].lstrip())
+    while rest := text[position:].lstrip():
+        if rest.startswith("$"):
+            start = len(text) - len(rest)
             position = _macro_end(text, start)
             yield text[start:position]
             continue
@@ -246,7 +249,8 @@ class _Parser:
 
     def _take(self, token: str) -> bool:
         found = self._at < len(self._tokens) and self._tokens[self._at] == token
-        self._at += found
+        if found:
+            self._at += 1
         return found
 
     def _error(self) -> KconfigError:

@@ -50,11 +50,11 @@ def parse(text: str, name: str) -> Hardening:
     """
     with toml.parse(text, name, FragmentError) as top:
         tables = top.table("recommended", required=False).tables()
-        lists = [table.mapping() for table in tables.values()]
-        recommended = {symbol: value for table in lists for symbol, value in table.items()}
+        by_source = [table.mapping() for table in tables.values()]
+        recommended = {symbol: value for table in by_source for symbol, value in table.items()}
         deviations = top.table("deviations", required=False).mapping()
         elsewhere = top.table("elsewhere", required=False).mapping()
-    if len(recommended) != sum(map(len, lists)):
+    if len(recommended) != sum(map(len, by_source)):
         raise FragmentError(f"{name}: a symbol is recommended twice")
     for symbol, reason in deviations.items():
         if not any(char.isalpha() for char in reason):
@@ -85,13 +85,13 @@ def deviating(table: Hardening, values: Mapping[str, str]) -> tuple[str, ...]:
 
 def problems(table: Hardening, values: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each unlisted deviation and each obsolete listed deviation."""
-    found = deviating(table, values)
-    for symbol in found:
+    deviating_symbols = deviating(table, values)
+    for symbol in deviating_symbols:
         if symbol not in table.deviations:
             expected = table.recommended[symbol]
             value = config.value_of(values, symbol)
             yield f"CONFIG_{symbol} is {value}, {expected} is recommended, and no reason is given"
-    for symbol in sorted(set(table.deviations) - set(found)):
+    for symbol in sorted(set(table.deviations) - set(deviating_symbols)):
         yield f"CONFIG_{symbol} is as recommended; drop its deviation"
 
 
@@ -119,7 +119,8 @@ def unexplained_failures(table: Hardening, report: str) -> Iterator[str]:
 
 def _follows(value: str, recommended: str) -> bool:
     if len(recommended) > 2 and recommended.startswith("*") and recommended.endswith("*"):
-        return set(recommended.strip("*").split(",")) <= set(value.strip('"').split(","))
+        required_items = set(recommended.strip("*").split(","))
+        return required_items.issubset(value.strip('"').split(","))
     return value == recommended
 
 
@@ -131,14 +132,14 @@ def main(argv: Sequence[str]) -> int:
     parser.add_argument("--checker", type=Path, metavar="JSON")
     options = parser.parse_args(argv)
     table = parse(textfile.read(options.table), options.table.name)
-    found = list(problems(table, config.parse(options.config.read_text())))
+    messages = list(problems(table, config.parse(options.config.read_text())))
     if options.checker:
-        found += unexplained_failures(table, options.checker.read_text())
-    for line in found:
+        messages += unexplained_failures(table, options.checker.read_text())
+    for line in messages:
         print(f"error: {line}")
     followed = len(table.recommended) - len(table.deviations)
     print(f"{followed} recommendations followed, {len(table.deviations)} deviations explained")
-    return 1 if found else 0
+    return 1 if messages else 0
 
 
 if __name__ == "__main__":

@@ -141,7 +141,7 @@ class _Reader:
     def _attribute(self, word: str, rest: str) -> None:
         current = self._current
         if current is not None and word == "depends" and rest.startswith("on "):
-            current.depends.append(expr.parse(rest[3:]))
+            current.depends.append(expr.parse(rest.removeprefix("on ")))
         elif isinstance(current, Definition) and word in _TYPES:
             self._prompt(current, rest)
         elif isinstance(current, Definition) and word == "select":
@@ -163,22 +163,25 @@ def _conditional(rest: str) -> tuple[str, Expr | None]:
 
 def _statements(text: str) -> Iterator[tuple[int, str]]:
     """Yield (line number, logical line), joining continuations and dropping comments and help."""
-    skip: Callable[[str], bool] | None = None
+    is_help_text: Callable[[str], bool] | None = None
     pending = ""
     start = 0
     for number, raw in enumerate(text.expandtabs(8).split("\n"), 1):
-        if skip is not None and skip(raw):
+        if is_help_text is not None and is_help_text(raw):
             continue
-        skip = None
-        line = _without_comment(raw) if not pending else raw
-        start = start if pending else number
+        is_help_text = None
+        if pending:  # The previous line ended with a backslash.
+            line = raw
+        else:
+            line = _without_comment(raw)
+            start = number
         pending += line.rstrip().removesuffix("\\") + " "
         if line.rstrip().endswith("\\"):
             continue
         statement = " ".join(pending.split())
         pending = ""
         if statement in ("help", "---help---"):
-            skip = _help_skipper()
+            is_help_text = _help_skipper()
         elif statement:
             yield start, statement
 

@@ -36,16 +36,19 @@ def render(requested: Mapping[str, Setting]) -> str:
 
 
 def _check(setting: Setting, earlier: Setting | None, current: Setting | None) -> None:
+    """Check a setting against those of its symbol in `earlier` layers and the `current` one."""
     name = f"CONFIG_{setting.symbol}"
-    other = current or (None if setting.override else earlier)
-    if other and other.value == setting.value:
+    duplicate = current
+    if not duplicate and not setting.override:
+        duplicate = earlier
+    if duplicate and duplicate.value == setting.value:
         raise FragmentError(
-            f"{name} is set twice: {other.location} and {setting.location}",
+            f"{name} is set twice: {duplicate.location} and {setting.location}",
             "keep one of the two lines",
         )
-    if other:
+    if duplicate:
         raise FragmentError(
-            f"{name} is {other.value} at {other.location}"
+            f"{name} is {duplicate.value} at {duplicate.location}"
             f" and {setting.value} at {setting.location}",
             "keep one of the two lines, or use override in a later directory",
         )

@@ -55,7 +55,8 @@ def problems(needs: KernelRequirements, values: Mapping[str, str]) -> Iterator[s
     """Yield a message for each unmet requirement and each exception that is no longer needed."""
     for symbols, required in ((needs.need, True), (needs.avoid, False)):
         for symbol in symbols:
-            satisfied = (values.get(symbol, "n") == "y") is required
+            is_enabled = values.get(symbol, "n") == "y"
+            satisfied = is_enabled if required else not is_enabled
             if satisfied and symbol in needs.exceptions:
                 yield f"{needs.name}: CONFIG_{symbol} meets the requirement; drop its exception"
             if not satisfied and symbol not in needs.exceptions:

@@ -23,9 +23,9 @@ class Mismatch:
 def find_mismatches(settings: Iterable[Setting], config: Mapping[str, str]) -> tuple[Mismatch, ...]:
     """Return the settings whose value differs in `config`, in the given order."""
     return tuple(
-        Mismatch(setting, actual)
+        Mismatch(setting, value_of(config, setting.symbol))
         for setting in settings
-        if not _same(setting.value, actual := value_of(config, setting.symbol))
+        if not _same(setting.value, value_of(config, setting.symbol))
     )
 
 

@@ -22,12 +22,15 @@ def own_cgroup(mounts: str, groups: str) -> Path | None:
         mounts: the contents of /proc/self/mountinfo (proc_pid_mountinfo(5)).
         groups: the contents of /proc/self/cgroup (cgroups(7)).
     """
-    inside = next((line[3:] for line in groups.splitlines() if line.startswith("0::")), None)
+    # The line for cgroup v2 looks like `0::/user.slice`.
+    v2_lines = (line for line in groups.splitlines() if line.startswith("0::"))
+    own_path = next((line.removeprefix("0::") for line in v2_lines), None)
     for line in mounts.splitlines():
+        # For example: `35 24 0:30 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw`
         fields, _, rest = line.partition(" - ")
-        if rest.startswith("cgroup2 ") and inside is not None:
-            _, _, _, root, where, *_ = fields.split()
-            return Path(where) / os.path.relpath(inside, root)
+        if rest.startswith("cgroup2 ") and own_path is not None:
+            _, _, _, mounted_root, mount_point, *_ = fields.split()
+            return Path(mount_point) / os.path.relpath(own_path, mounted_root)
     return None
 
 

@@ -153,20 +153,24 @@ def main(text: str) -> int:
 def enter_user_namespace(mappers: list[list[str]]) -> None:
     """Become root in a new user namespace. A child that stays outside maps the IDs."""
     parent = str(os.getpid())
-    unshared, tell = os.pipe()
+    unshared_reader, unshared_writer = os.pipe()
     child = os.fork()
     if child == 0:
         try:
-            os.close(tell)
-            if os.read(unshared, 1):
-                os._exit(any(subprocess.call([first, parent, *ids]) for first, *ids in mappers))
+            os.close(unshared_writer)
+            if os.read(unshared_reader, 1):
+                for program, *ids in mappers:
+                    if subprocess.call([program, parent, *ids]) != 0:
+                        os._exit(1)
+                os._exit(0)
         finally:
             os._exit(1)
     check(libc.unshare(CLONE_NEWUSER), "create a user namespace")
-    os.write(tell, b"1")
-    os.close(tell)
-    os.close(unshared)
-    if os.waitpid(child, 0)[1]:
+    os.write(unshared_writer, b"1")
+    os.close(unshared_writer)
+    os.close(unshared_reader)
+    _, wait_status = os.waitpid(child, 0)
+    if wait_status != 0:
         raise SetupError("cannot map the subordinate IDs")
 
 
@@ -226,18 +230,18 @@ def open_tap(mac: str) -> int:
 
 def relay(pidfd: int, pairs: dict[int, int]) -> None:
     """Copy data both ways between each pair of descriptors, until `pidfd` becomes readable."""
-    other = pairs | {theirs: ours for ours, theirs in pairs.items()}
+    destinations = pairs | {theirs: ours for ours, theirs in pairs.items()}
     while True:
-        ready = select.select([pidfd, *other], [], [])[0]
+        ready = select.select([pidfd, *destinations], [], [])[0]
         if pidfd in ready:
             return
         for source in ready:
             try:
                 data = os.read(source, 65536)
                 if data:
-                    os.write(other[source], data)
+                    os.write(destinations[source], data)
                 else:  # the console's reader is gone
-                    del other[source]
+                    del destinations[source]
             except OSError:  # the interface is down, or the switch port is closed
                 continue
 
@@ -256,7 +260,7 @@ def run_init(config: Config, console: str) -> NoReturn:
         name = config["name"].encode()
         check(libc.sethostname(name, len(name)), "set the host name")
         loopback_up()
-        if not config["tree"]:
+        if not config["tree"]:  # Only find out whether these mounts are allowed.
             mount("proc", config["state"], "proc", NOSUID_NODEV | MS_NOEXEC)
             mount("sysfs", config["state"], "sysfs", NOSUID_NODEV | MS_NOEXEC | MS_RDONLY)
             os._exit(0)
@@ -273,6 +277,7 @@ def run_init(config: Config, console: str) -> NoReturn:
 def set_up_root(config: Config, console: str) -> None:
     """Extract the root file system, add the API file systems and /run/host, and pivot into it."""
     mount("none", "/", None, MS_REC | MS_PRIVATE)
+    # Open these first, because the mount on /tmp may hide their paths.
     tree = os.open(config["tree"], os.O_RDONLY)
     work = os.open(config["work"], os.O_PATH)
     state = os.open(config["state"], os.O_PATH)
@@ -287,8 +292,8 @@ def set_up_root(config: Config, console: str) -> None:
             file.write(PODMAN_NETWORKS)
     mount(f"/proc/self/fd/{state}/.", new + "/state", None, MS_BIND)
     mount("proc", new + "/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
-    for path in ("/proc/sys", "/proc/sys/net"):
-        bind(new + path, new + path, path.endswith("/net"))
+    bind(new + "/proc/sys", new + "/proc/sys", writable=False)
+    bind(new + "/proc/sys/net", new + "/proc/sys/net", writable=True)
     set_boot_id(new)
     # A user namespace may mount proc only if some proc has nothing mounted on it. As in
     # systemd-nspawn, a second one in a private directory serves only that purpose.
@@ -298,7 +303,7 @@ def set_up_root(config: Config, console: str) -> None:
     mount("sysfs", new + "/sys", "sysfs", NOSUID_NODEV | MS_NOEXEC | MS_RDONLY)
     mount("cgroup2", new + "/sys/fs/cgroup", "cgroup2", NOSUID_NODEV | MS_NOEXEC)
     set_up_dev(new, console)
-    bind(f"/proc/self/fd/{work}/.", new + HOST, True)
+    bind(f"/proc/self/fd/{work}/.", new + HOST, writable=True)
     pivot(new)
 
 
@@ -313,11 +318,11 @@ def set_boot_id(new: str) -> None:
 def set_up_dev(new: str, console: str) -> None:
     """Populate /dev with a private devpts instance, and bind `console` to /dev/console."""
     os.rmdir(new + "/dev")
-    make_dev(new, ["/dev/fuse"] if os.path.exists("/dev/fuse") else [], True)
+    make_dev(new, ["/dev/fuse"] if os.path.exists("/dev/fuse") else [], terminal=True)
     os.mkdir(new + "/dev/pts")
     mount("devpts", new + "/dev/pts", "devpts", MS_NOSUID, "newinstance,ptmxmode=666,mode=620")
     os.symlink("pts/ptmx", new + "/dev/ptmx")
-    bind(console, new + "/dev/console", True, device=True)
+    bind(console, new + "/dev/console", writable=True, device=True)
 
 
 def pivot(new: str) -> None:

@@ -16,23 +16,30 @@ ISOLATED_BASE = 0x70000000
 def extents(text: str, names: tuple[str, ...], own: int) -> list[int] | None:
     """Return the arguments of newuidmap(1) for the contents of /etc/subuid, or None.
 
+    A line such as `ann:100000:65536` has a user, a first ID and a count. Only the user's largest
+    range is used. The result is None if that is too small.
+
     Args:
         names: the user's name and UID, either of which a line may start with.
         own: the user's ID, which becomes root.
     """
-    rows = (line.strip().split(":") for line in text.splitlines())
-    ranges = [
-        (int(row[2]), int(row[1]))
-        for row in rows
-        if len(row) == 3 and row[0] in names and row[1].isdecimal() and row[2].isdecimal()
-    ]
+    ranges = []
+    for line in text.splitlines():
+        user, *numbers = line.strip().split(":")
+        if user in names and len(numbers) == 2 and all(map(str.isdecimal, numbers)):
+            first, count = map(int, numbers)
+            ranges.append((count, first))
     count, first = max(ranges, default=(0, 0))
     if count < SYSTEM_IDS:
         return None
-    found = [0, own, 1, 1, first, SYSTEM_IDS]
-    if count - SYSTEM_IDS > SYSTEM_IDS:
-        found += [ISOLATED_BASE, first + SYSTEM_IDS, count - SYSTEM_IDS]
-    return found
+    # An extent is the first ID inside the namespace, the first ID outside, and a count.
+    root_extent = (0, own, 1)
+    system_extent = (1, first, SYSTEM_IDS)
+    arguments = [*root_extent, *system_extent]
+    spare_ids = count - SYSTEM_IDS
+    if spare_ids > SYSTEM_IDS:
+        arguments += [ISOLATED_BASE, first + SYSTEM_IDS, spare_ids]
+    return arguments
 
 
 def mappers() -> list[list[str]]:
@@ -51,14 +58,14 @@ def mappers() -> list[list[str]]:
         if program is None:
             raise NotAllowed(f"new{kind}map is missing", "install uidmap, or shadow-utils")
         file = Path(f"/etc/sub{kind}")
-        found = extents(file.read_text() if file.exists() else "", (name, str(uid)), own)
-        if found is None:
+        arguments = extents(file.read_text() if file.exists() else "", (name, str(uid)), own)
+        if arguments is None:
             ids = "1000000-2048575"
             raise NotAllowed(
                 f"{file} gives {name} fewer than {SYSTEM_IDS} subordinate IDs",
                 f"sudo usermod --add-subuids {ids} --add-subgids {ids} {name}",
             )
-        commands.append([program, *map(str, found)])
+        commands.append([program, *map(str, arguments)])
     return commands
 
 

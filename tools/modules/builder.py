@@ -16,7 +16,8 @@ from tools.modules.errors import ModuleError
 from tools.modules.sources import DKMS_CONF
 
 _ARCHITECTURE = "x86_64"
-_MISSING_DEPENDENCY, _EXCLUDED = 13, 77
+_MISSING_DEPENDENCY = 13
+_EXCLUDED = 77
 """Exit statuses of dkms, for BUILD_DEPENDS and for the BUILD_EXCLUSIVE directives."""
 _SHOWN_LINES = 20
 _NOISE = re.compile(r"\s*$|# (exit code|elapsed time)|-{20}|make\S*: (Entering|Leaving) |Consult ")
@@ -73,7 +74,10 @@ class Builder:
             MissingDependencyError: it may succeed after another directory has been built.
         """
         with_dkms = (directory / DKMS_CONF).exists()
-        built = (self._with_dkms if with_dkms else self._with_kbuild)(label, directory, shown)
+        if with_dkms:
+            built = self._with_dkms(label, directory, shown)
+        else:
+            built = self._with_kbuild(label, directory, shown)
         if not built.modules:
             raise ModuleError(
                 f"{label}: the build made no module",
@@ -92,7 +96,7 @@ class Builder:
             raise self._failure(label, "\n".join(lines), directory, shown)
         order = directory / "modules.order"
         listed = order.read_text().split() if order.exists() else []
-        modules = tuple(sorted((directory / each).with_suffix(".ko") for each in listed))
+        modules = tuple(sorted((directory / name).with_suffix(".ko") for name in listed))
         if modules:
             run(["strip", "--strip-debug", *modules])
             self._symbols.append(directory / "Module.symvers")
@@ -172,6 +176,9 @@ def _output(done: Completed) -> str:
 def _excerpt(log: str) -> str:
     """Return indented lines of a log, from just before the compiler's first error, or its end."""
     lines = [line.rstrip()[:300] for line in log.splitlines() if not _NOISE.match(line)]
-    first = next((number for number, line in enumerate(lines) if " error: " in line), len(lines))
-    start = max(0, min(first - 2, len(lines) - _SHOWN_LINES))
+    first_error = next(
+        (number for number, line in enumerate(lines) if " error: " in line), len(lines)
+    )
+    latest_start = len(lines) - _SHOWN_LINES
+    start = max(0, min(first_error - 2, latest_start))
     return "".join(f"\n  {line}" for line in lines[start : start + _SHOWN_LINES])

@@ -31,10 +31,10 @@ def build(step: guest.Step) -> None:
     drivers = module_settings.read(
         toml.parse(textfile.read(path, ModuleError), str(path), ModuleError)
     )
-    debs = {each.name: deb for each in drivers if (deb := _package(each, step))}
-    unpacked = {each: _unpack(each, debs.get(each.name), step) for each in drivers}
+    debs = {driver.name: deb for driver in drivers if (deb := _package(driver, step))}
+    unpacked = {driver: _unpack(driver, debs.get(driver.name), step) for driver in drivers}
     builder = Builder(headers, release, step.build / "work", step.epoch, step.jobs)
-    directories = {driver: each.directories for driver, each in unpacked.items()}
+    directories = {driver: source.directories for driver, source in unpacked.items()}
     built = build_all(directories, builder.build, path.parent)
     parts: dict[str, list[Node]] = {
         module_bundle.PACKAGES: [
@@ -49,9 +49,9 @@ def build(step: guest.Step) -> None:
         parts[driver.name] = [
             *source.files,
             *(
-                file(f"{folder}/{each.name}", signature.without(each.read_bytes()), origin)
+                file(f"{folder}/{module.name}", signature.without(module.read_bytes()), origin)
                 for result in results
-                for each in result.modules
+                for module in result.modules
             ),
         ]
         facts[driver.name] = {
@@ -65,6 +65,7 @@ def build(step: guest.Step) -> None:
 
 
 def _package(driver: Driver, step: guest.Step) -> Path | None:
+    """Return a driver's .deb file, the brand's own or Debian's, or None for a source directory."""
     if driver.path is not None:
         return step.inputs["module-sources"] / driver.path if driver.package else None
     if driver.package not in step.debs:
@@ -81,10 +82,10 @@ def _unpack(driver: Driver, deb: Path | None, step: guest.Step) -> Sources:
     if deb is None:
         source = step.inputs["module-sources"] / module_settings.DIRECTORY / driver.name
         return sources.from_source_directory(driver, source, scratch, step.epoch)
-    found = sources.from_package(driver, deb, scratch, step.epoch)
-    if found.left_out:
-        guest.progress(f"{driver.name}: leave out {', '.join(found.left_out)}")
-    return found
+    unpacked = sources.from_package(driver, deb, scratch, step.epoch)
+    if unpacked.left_out:
+        guest.progress(f"{driver.name}: leave out {', '.join(unpacked.left_out)}")
+    return unpacked
 
 
 def build_all(
@@ -99,8 +100,10 @@ def build_all(
         waiting: list[MissingDependencyError] = []
         for directory, driver in todo.items():
             guest.progress(f"compile {driver.name}")
-            shown = brand / module_settings.DIRECTORY / driver.name
-            shown = Path("/usr/src", directory.name) if driver.package else shown
+            if driver.package:
+                shown = Path("/usr/src", directory.name)
+            else:
+                shown = brand / module_settings.DIRECTORY / driver.name
             try:
                 built[directory] = build_one(driver.name, directory, shown)
             except MissingDependencyError as error:

@@ -38,11 +38,11 @@ def _problems(
             f"{name} was compiled for Linux {module.kernel}, but the image has {kernel.release}",
             "a module must be compiled from source, with the headers that the build gives it",
         )
-    if any(each in kernel.built_in for each in names):
+    if not names.isdisjoint(kernel.built_in):
         yield f"{name} is built into Debian's kernel, and cannot be replaced", rename
-    if any(each in kernel.in_initrd for each in names):
+    if not names.isdisjoint(kernel.in_initrd):
         yield f"the initrd has Debian's {name}, which would be loaded instead", rename
-    if driver.extension and any(each in kernel.in_image for each in names):
+    if driver.extension and not names.isdisjoint(kernel.in_image):
         yield (
             f"Debian's {name} would be loaded before the extension {driver.extension} is merged",
             "to replace one of Debian's modules, remove extension from its [[kernel_module]] table",
@@ -50,12 +50,13 @@ def _problems(
     for other in modules:
         if other is not module and names & {other.name, other.own_name}:
             yield f"{other.driver.name} has a module {name} too", "remove or rename one of them"
-        is_along = other.driver.extension in ("", driver.extension)
-        if other.own_name in module.needs.modules and not is_along:
+        is_in_image_or_same_extension = other.driver.extension in ("", driver.extension)
+        if other.own_name in module.needs.modules and not is_in_image_or_same_extension:
             yield (
                 f"{name} needs {other.name}, which is in the extension {other.driver.extension}",
                 f"ship {other.driver.name} in the image, or both in one extension",
             )
-    own = sorted(each.name for each in modules if each.driver == driver)
-    for unknown in (each for each in driver.load if each not in own):
-        yield f"load names {unknown}, which it does not build", f"it builds {', '.join(own)}"
+    built = sorted(other.name for other in modules if other.driver == driver)
+    for loaded in driver.load:
+        if loaded not in built:
+            yield f"load names {loaded}, which it does not build", f"it builds {', '.join(built)}"

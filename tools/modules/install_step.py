@@ -55,11 +55,11 @@ def build(step: guest.Step) -> None:
     directory = step.inputs["metal-base"]
     base = tarball.load_index(directory / "base.json", directory / "base.tar").tree()
     files = {driver: compiled.files(driver.name) for driver in brand.kernel_modules}
-    nodes = {path: node for each in files.values() for path, node in each.items()}
+    nodes = {path: node for shipped in files.values() for path, node in shipped.items()}
     modules = [
         modinfo.read(driver, path, content(nodes, path))
-        for driver, each in files.items()
-        for path in each
+        for driver, shipped in files.items()
+        for path in shipped
         if path.startswith(f"{MODULES}/")
     ]
     kernel = _kernel(base, step.inputs["modules.toml"])
@@ -67,10 +67,10 @@ def build(step: guest.Step) -> None:
     certificate = authenticode.read_certificate(brand.keys.secure_boot_certificate)
     unsigned = _sign(modules, nodes, brand, certificate)
     added = _omitted_modules(modules, kernel, base, step)
-    needs = [*(each.needs for each in modules), *map(debian.read_needs, _contents(added))]
+    needs = [*(module.needs for module in modules), *map(debian.read_needs, _contents(added))]
     added += _omitted_firmware(needs, {**base, **nodes}, step)
     guest.progress("index the modules")
-    index = _index({**base, **nodes, **{each.path: each for each in added}}, kernel, step.build)
+    index = _index({**base, **nodes, **{node.path: node for node in added}}, kernel, step.build)
     parts = {
         module_bundle.PACKAGES: list(compiled.parts.get(module_bundle.PACKAGES, ())),
         module_bundle.part_of(""): [*added, *index, *_loader(step.inputs["overlay"], brand)],
@@ -78,16 +78,15 @@ def build(step: guest.Step) -> None:
     facts = compiled.facts["drivers"]
     for extension in sorted({driver.extension for driver in files}):
         part = module_bundle.part_of(extension)
-        own = [m for m in modules if m.driver.extension == extension]
-        key = "" if any(each.path in unsigned for each in own) else key_id(certificate)
+        own = [module for module in modules if module.driver.extension == extension]
+        key = "" if any(module.path in unsigned for module in own) else key_id(certificate)
         text = module_list(own, facts, key, hashlib.sha256(certificate).hexdigest())
-        parts.setdefault(part, []).extend(
-            [
-                *(nodes[path] for d in files if d.extension == extension for path in files[d]),
-                file(f"{LISTS}/{part}", text.encode(), _ORIGIN),
-                licences.archive(f"kernel-modules-{part}", _notices(own, facts)),
-            ]
-        )
+        part_nodes = parts.setdefault(part, [])
+        for driver, shipped in files.items():
+            if driver.extension == extension:
+                part_nodes += (nodes[path] for path in shipped)
+        part_nodes.append(file(f"{LISTS}/{part}", text.encode(), _ORIGIN))
+        part_nodes.append(licences.archive(f"kernel-modules-{part}", _notices(own, facts)))
     if unsigned:
         guest.progress("not signed yet: the kernel loads these modules once a cut has signed them")
     drivers = {
@@ -112,19 +111,21 @@ def module_list(
 ) -> str:
     """Return a part's file in `LISTS`. `key` is empty if the modules are not signed."""
     lines = [f"kernel {modules[0].kernel}", f"certificate {fingerprint}"]
-    lines += [f"key {key}"] if key else []
+    if key:
+        lines.append(f"key {key}")
     for module in modules:
         is_loaded = module.name in (*module.driver.load, *facts[module.driver.name]["load"])
         lines.append(f"module {module.name} {module.own_name}")
-        lines += [f"load {module.name}"] if is_loaded else []
-        lines += (f"alias {module.name} {each}" for each in module.aliases if each.isprintable())
+        if is_loaded:
+            lines.append(f"load {module.name}")
+        lines += (f"alias {module.name} {alias}" for alias in module.aliases if alias.isprintable())
     return "".join(f"{line}\n" for line in lines)
 
 
 def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
     release = kernel_release(base)
     prefix = f"{MODULES}/{release}/kernel/"
-    paths = [each.removeprefix(prefix) for each in base if each.endswith(".ko")]
+    paths = [path.removeprefix(prefix) for path in base if path.endswith(".ko")]
     rules = debian.parse_rules(textfile.read(rules_file), rules_file.name, debian=codename(base))
     in_initrd = debian.with_dependencies(
         debian.matching(paths, rules.initrd),
@@ -132,7 +133,12 @@ def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
         lambda path: debian.read_needs(content(base, prefix + path)),
     )
     built_in = content(base, f"{MODULES}/{release}/modules.builtin").decode().split()
-    return conflicts.Kernel(release, *({*map(name_of, x)} for x in (paths, in_initrd, built_in)))
+    return conflicts.Kernel(
+        release,
+        in_image=set(map(name_of, paths)),
+        in_initrd=set(map(name_of, in_initrd)),
+        built_in=set(map(name_of, built_in)),
+    )
 
 
 def _sign(
@@ -141,16 +147,18 @@ def _sign(
     """Sign the modules in `nodes`. Return the digests of those that lack a signature, by path."""
     key = brand.keys.secure_boot_key
     unsigned = {}
-    stored = signatures.signer(signatures.load(brand.directory), certificate)
+    stored_signature = signatures.signer(signatures.load(brand.directory), certificate)
     for path in (module.path for module in modules):
         data = content(nodes, path)
         digest = hashlib.sha256(data).digest()
         try:
-            found = authenticode.openssl_signer(key)(data) if key else stored(digest)
+            rsa_signature = (
+                authenticode.openssl_signer(key)(data) if key else stored_signature(digest)
+            )
         except signatures.NotSignedError:
             unsigned[path] = digest.hex()
         else:
-            signed = signature.append(data, certificate, found)
+            signed = signature.append(data, certificate, rsa_signature)
             nodes[path] = replace(nodes[path], blob=Blob.of(signed))
     return unsigned
 
@@ -159,16 +167,19 @@ def _omitted_modules(
     modules: Sequence[Module], kernel: conflicts.Kernel, base: Mapping[str, Node], step: guest.Step
 ) -> list[Node]:
     """Return those of Debian's modules that the brand's depend on, and that the image lacks."""
-    present = {*kernel.in_image, *(each.own_name for each in modules)}
-    wanted = {name: each for each in modules for name in each.needs.modules if name not in present}
-    if not wanted:
+    present = {*kernel.in_image, *(module.own_name for module in modules)}
+    needed_by = {
+        name: module for module in modules for name in module.needs.modules if name not in present
+    }
+    if not needed_by:
         return []
-    guest.progress(f"add Debian's {', '.join(sorted(wanted))}")
+    guest.progress(f"add Debian's {', '.join(sorted(needed_by))}")
     package = _files_of([base[f"boot/vmlinuz-{kernel.release}"].origin], step)
     paths = {name_of(path): path for path in package if path.endswith(".ko.xz")}
-    for name in sorted(wanted.keys() - paths.keys()):
+    if unknown := needed_by.keys() - paths.keys():
+        name = min(unknown)
         raise ModuleError(
-            f"{wanted[name].driver.name}: {wanted[name].name} needs the module {name}, "
+            f"{needed_by[name].driver.name}: {needed_by[name].name} needs the module {name}, "
             "which neither Debian's kernel nor the brand has",
             "add a [[kernel_module]] table for it",
         )
@@ -177,7 +188,9 @@ def _omitted_modules(
         return lzma.decompress(content(package, path))
 
     needed = debian.with_dependencies(
-        (paths[name] for name in wanted), paths.values(), lambda x: debian.read_needs(unpack(x))
+        (paths[name] for name in needed_by),
+        paths.values(),
+        lambda path: debian.read_needs(unpack(path)),
     )
     return [
         file(path.removesuffix(".xz"), unpack(path), package[path].origin)
@@ -190,17 +203,20 @@ def _omitted_firmware(
     needs: Iterable[Needs], tree: Mapping[str, Node], step: guest.Step
 ) -> list[Node]:
     """Return the firmware that the modules name, from the packages of the flavor and the brand."""
-    names = {name for each in needs for name in each.firmware if f"{FIRMWARE}/{name}" not in tree}
+    names = {
+        name for module in needs for name in module.firmware if f"{FIRMWARE}/{name}" not in tree
+    }
     if not names:
         return []
     packages = (p for p in step.packages if "firmware" in p["name"] or "brand" in p["sets"])
     available = _files_of((package["name"] for package in packages), step)
-    found = debian.firmware_files(available, [Needs(firmware=tuple(names))])
-    if missing := sorted(n for n in names if "*" not in n and f"{FIRMWARE}/{n}" not in found):
+    real_paths = debian.firmware_files(available, [Needs(firmware=tuple(names))])
+    exact_names = (name for name in names if "*" not in name)
+    if missing := sorted(name for name in exact_names if f"{FIRMWARE}/{name}" not in real_paths):
         guest.progress(f"no package has the firmware {', '.join(missing)}")
     return [
         file(path, content(available, real), available[real].origin)
-        for path, real in found.items()
+        for path, real in real_paths.items()
         if path not in tree
     ]
 
@@ -218,9 +234,10 @@ def _contents(nodes: Iterable[Node]) -> Iterator[bytes]:
 def _index(tree: Mapping[str, Node], kernel: conflicts.Kernel, scratch: Path) -> Iterator[Node]:
     """Run depmod. It prefers a module below updates/ to Debian's with the same name."""
     root = scratch / "root"
-    for path in (each for each in tree if each.startswith(MODULES) and each.endswith(".ko")):
-        (root / path).parent.mkdir(parents=True, exist_ok=True)
-        (root / path).write_bytes(content(tree, path))
+    for path in tree:
+        if path.startswith(MODULES) and path.endswith(".ko"):
+            (root / path).parent.mkdir(parents=True, exist_ok=True)
+            (root / path).write_bytes(content(tree, path))
     for path, data in index_files(root, kernel.release, tree):
         yield file(path, data, tree[path].origin if path in tree else _ORIGIN)
 
@@ -233,15 +250,18 @@ def _loader(overlay: Path, brand: Brand) -> Iterator[Node]:
 
 
 def _version(driver: str, modules: Iterable[Module], facts: Mapping[str, Any]) -> str:
-    versions = (each.version for each in modules if each.driver.name == driver)
+    versions = (module.version for module in modules if module.driver.name == driver)
     return str(facts[driver]["version"] or next(filter(None, versions), ""))
 
 
 def _notices(modules: Sequence[Module], facts: Mapping[str, Any]) -> Iterator[Notice]:
-    for driver in dict.fromkeys(each.driver for each in modules):
-        own = facts[driver.name]
-        text = own["notice"] or (driver.licence and f"Licensed under {driver.licence}.\n")
-        yield Notice(own["package"] or driver.name, _version(driver.name, modules, facts), text)
+    for driver in dict.fromkeys(module.driver for module in modules):
+        driver_facts = facts[driver.name]
+        default_text = f"Licensed under {driver.licence}.\n" if driver.licence else ""
+        text = driver_facts["notice"] or default_text
+        yield Notice(
+            driver_facts["package"] or driver.name, _version(driver.name, modules, facts), text
+        )
 
 
 if __name__ == "__main__":

@@ -61,7 +61,8 @@ def from_source_directory(driver: Driver, source: Path, scratch: Path, epoch: in
         )
     shutil.copytree(source, scratch, ignore=shutil.ignore_patterns(*LEFTOVERS))
     # A patch that dkms.conf names may expect the makefiles as they are.
-    for name in names[:1] if DKMS_CONF in names else names:
+    to_convert = [DKMS_CONF] if DKMS_CONF in names else names
+    for name in to_convert:
         (scratch / name).write_bytes(_with_plain_line_ends(source / name))
     for path in (scratch, *scratch.rglob("*")):
         path.chmod(0o755 if path.stat().st_mode & 0o100 else 0o644)
@@ -123,7 +124,10 @@ def _listed_modules(text: str) -> Iterator[str]:
 
 
 def _with_plain_line_ends(path: Path) -> bytes:
-    """Neither bash nor make takes a BOM or CRLF. Comments may be in any 8-bit encoding."""
+    """Return a file without a BOM and CRLF, which neither bash nor make accepts.
+
+    The file is not decoded, because its comments may be in any 8-bit encoding.
+    """
     data = path.read_bytes()
     if b"\0" in data:
         textfile.read(path, ModuleError)  # It names the encoding in its error.

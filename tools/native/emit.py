@@ -42,7 +42,8 @@ def main(target: Path, group: str, files: list[str]) -> None:
             target_dir=str(target),
             group_name=group,
         )
-    shared, *shims = sorted(extensions, key=lambda e: e.name != f"{group}__mypyc")
+    # Sort the shared library first. The other extensions are the modules' shims.
+    shared, *shims = sorted(extensions, key=lambda extension: extension.name != f"{group}__mypyc")
     print(
         json.dumps(
             {

@@ -112,12 +112,12 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
     changes = dict(_overlay_changes(sources, now, baseline))
     modules = dict(_service_changes(sources, changed, now, baseline, graph))
     changes |= {f"{PAYLOAD}/{path}": node for path, node in modules.items()}
-    tree = _changed(baseline.excerpt, changes)
+    tree = _with_changes(baseline.excerpt, changes)
     changes |= _preset_changes(baseline.excerpt, tree, changes)
     layer = {path: node for path, node in changes.items() if path.startswith("usr/")}
     has_changes_in_etc = len(layer) < len(changes)
     if has_changes_in_etc:
-        layer[etc_snapshot.ARCHIVE] = _etc_archive(_changed(tree, changes))
+        layer[etc_snapshot.ARCHIVE] = _etc_archive(_with_changes(tree, changes))
     is_interpreted = _outdates_compiled(modules, baseline, graph)
     if is_interpreted:
         # Hide the compiled libraries, so that etcd runs from its source.
@@ -146,7 +146,7 @@ def _require_only_files(
         backends = (path for path in now if path.startswith(_CONSOLE) and path.endswith(".py"))
         console = graph.closure(map(module_of, backends))
     for path in changed:
-        extension = found[1] if (found := _EXTENSION.fullmatch(path)) else ""
+        extension = match[1] if (match := _EXTENSION.fullmatch(path)) else ""
         if path.startswith(_CONSOLE) or path in console:
             extension = "cockpit"
         if extension in known:
@@ -166,36 +166,46 @@ def _overlay_changes(
     Raises:
         NeedsImage: the build does more with one of these files than copy it.
     """
-    old, new = (_by_image_path(sources, digests) for digests in (baseline.sources, now))
-    for path in sorted({*old, *new}):
+    old_sources = _by_image_path(sources, baseline.sources)
+    new_sources = _by_image_path(sources, now)
+    for path in sorted({*old_sources, *new_sources}):
         # The source's digest at the build, and its digest now. Each is "" if there is no source.
-        was = baseline.sources.get(old.get(path, ""), "")
-        digest = now.get(new.get(path, ""), "")
+        old_digest = baseline.sources.get(old_sources.get(path, ""), "")
+        new_digest = now.get(new_sources.get(path, ""), "")
         row = baseline.rows.get(path)
-        source = new.get(path) or old[path]
+        source = new_sources.get(path) or old_sources[path]
         is_from_brand = source.startswith(sources.brand_path)
         # If the base's overlay had the file, but the image lacks it, the brand has removed the part
         # that the file belongs to. Such a file is not pushed.
-        is_of_removed_part = was and row is None and not is_from_brand and not was.endswith(LINK)
-        if was == digest or is_of_removed_part:
+        is_of_removed_part = (
+            old_digest and row is None and not is_from_brand and not old_digest.endswith(LINK)
+        )
+        if old_digest == new_digest or is_of_removed_part:
             continue
-        if is_from_brand and _is_more_than_copied(path, sources, new, baseline):
+        if is_from_brand and _is_more_than_copied(path, sources, new_sources, baseline):
             raise NeedsImage(f"{source} takes effect only in a build")
-        is_link = was.endswith(LINK) or digest.endswith(LINK)
-        if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path) or not _is_copied(path, was, baseline):
+        is_link = old_digest.endswith(LINK) or new_digest.endswith(LINK)
+        if (
+            is_link
+            or _NEEDS_BUILD_OR_BOOT.fullmatch(path)
+            or not _is_copied(path, old_digest, baseline)
+        ):
             raise NeedsImage(f"{source} takes effect only in a build or a boot")
         # `covered` has the paths at which an overlay has replaced a package's file.
-        if not digest and path in baseline.covered:
+        if not new_digest and path in baseline.covered:
             raise NeedsImage(f"{source} is gone, so a package provides /{path} again")
-        node = file(path, sources.read(source), "overlay", _mode(digest)) if digest else None
-        if node and row and path in baseline.installed and is_from_brand:
+        if not new_digest:
+            yield path, None
+            continue
+        node = file(path, sources.read(source), "overlay", _mode(new_digest))
+        if row and path in baseline.installed and is_from_brand:
             # The brand's file replaces a file of a package that the brand has `installed`. As in
             # the build, it gets the owner and mode of the package's file.
             old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
             node = installed.in_place_of(old_file, node)
-        elif node and row and was:
+        elif row and old_digest:
             # An edited file keeps its owner, and also its mode if the build has set one.
-            has_own_mode = int(row["mode"], 8) != _mode(was)  # from tree.toml or tmpfiles.d
+            has_own_mode = int(row["mode"], 8) != _mode(old_digest)  # from tree.toml or tmpfiles.d
             mode = int(row["mode"], 8) if has_own_mode else node.mode
             node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
         yield path, node
@@ -231,30 +241,29 @@ def _is_more_than_copied(
     if rules.get(path) or installed.is_below(path, baseline.read):
         return True
     is_new = baseline.rows.get(path, {}).get("origin") != "brand"
-    is_adjusted = any(rule.adjusts(path) for found in rules.values() for rule in found)
+    is_adjusted = any(rule.adjusts(path) for file_rules in rules.values() for rule in file_rules)
     return is_new and (is_adjusted or overlay_rules.is_private(path))
 
 
-def _is_copied(path: str, was: str, baseline: Baseline) -> bool:
+def _is_copied(path: str, old_digest: str, baseline: Baseline) -> bool:
     """Return whether the build puts an overlay's file at a path, and leaves it as it is.
 
-    `was` is the digest that the file had at the build, or "" if no overlay had it then.
+    `old_digest` is the digest that the file had at the build, or "" if no overlay had it then.
     """
     row = baseline.rows.get(path)
     if row is None:
         # The path is new. If a parent is a symlink or a file, the build would not just add it.
         above = (baseline.rows.get(parent) for parent in parents(path))
         return all(entry is None or entry["kind"] == Kind.DIRECTORY.value for entry in above)
-    if was:
-        return bool(row.get("sha256") == was.removesuffix(EXECUTABLE))
+    if old_digest:
+        return bool(row.get("sha256") == old_digest.removesuffix(EXECUTABLE))
     # A new file of the overlay replaces one that the image has. If the old file came from a
     # package, the build would just copy the new file over it. But if the build made the old file
     # itself, for example from brand.toml, a Containerfile or the presets, only a build can tell
     # which of the two wins.
-    return row["kind"] != Kind.DIRECTORY.value and row["origin"] not in (
-        *units.OWN_ORIGINS,
-        units.ORIGIN,
-    )
+    if row["kind"] == Kind.DIRECTORY.value:
+        return False
+    return row["origin"] not in (*units.OWN_ORIGINS, units.ORIGIN)
 
 
 def _mode(digest: str) -> int:
@@ -279,12 +288,12 @@ def _service_changes(
 
     own = [path for path in changed if is_shipped(path) or is_new_module(path)]
     needed = graph.closure(module_of(path) for path in own if path.endswith(".py"))
-    for path in sorted({*own, *(path for path in needed if path in now and not is_shipped(path))}):
-        target = f"{PAYLOAD}/{path}"
-        yield (
-            path,
-            file(target, sources.read(path), "services", _mode(now[path])) if path in now else None,
-        )
+    lacking = (path for path in needed if path in now and not is_shipped(path))
+    for path in sorted({*own, *lacking}):
+        if path in now:
+            yield path, file(f"{PAYLOAD}/{path}", sources.read(path), "services", _mode(now[path]))
+        else:
+            yield path, None
 
 
 def _outdates_compiled(changed: Collection[str], baseline: Baseline, graph: ImportGraph) -> bool:
@@ -299,13 +308,13 @@ def _outdates_compiled(changed: Collection[str], baseline: Baseline, graph: Impo
     return not graph.closure(compiled).isdisjoint(changed)
 
 
-def _changed(tree: Mapping[str, Node], changes: Changes) -> dict[str, Node]:
+def _with_changes(tree: Mapping[str, Node], changes: Changes) -> dict[str, Node]:
     return {path: node for path, node in {**tree, **changes}.items() if node is not None}
 
 
 def _preset_changes(old: Mapping[str, Node], new: Mapping[str, Node], changes: Changes) -> Changes:
     """Return the links in /etc that the presets make only in the new tree, or only in the old."""
-    found: Changes = {}
+    links: Changes = {}
     for scope in (units.SYSTEM, units.USER):
         if not any(path.startswith(scope.units) for path in changes):
             continue
@@ -315,8 +324,8 @@ def _preset_changes(old: Mapping[str, Node], new: Mapping[str, Node], changes: C
         for link in {*before, *after}:
             path = f"{scope.links}/{link}"
             if before.get(link) != after.get(link):
-                found[path] = tree[path] if link in after else None
-    return found
+                links[path] = tree[path] if link in after else None
+    return links
 
 
 def _etc_archive(tree: Mapping[str, Node]) -> Node:
@@ -331,7 +340,7 @@ def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
     changed module, the bytecode gets an entry too, and the machine compiles it again.
     """
     rules = labels.parse(content(baseline.excerpt, label_table.TABLE).decode())
-    found: dict[str, Entry] = {}
+    entries: dict[str, Entry] = {}
 
     def add(path: str, node: Node | None, source: str = "") -> None:
         label = labels.context(labels.type_of(rules, path))
@@ -339,7 +348,7 @@ def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
         if node is not None:
             digest = hashlib.sha256(f"{path} {label} {_digest(node)}".encode()).hexdigest()
             entry = Entry(path, "file", node.mode, node.uid, node.gid, label, source, digest)
-        found[path] = entry
+        entries[path] = entry
 
     # By source: a/b.py maps to a/__pycache__/b.cpython-313.pyc.
     bytecode = {
@@ -351,13 +360,13 @@ def _entries(layer: Changes, baseline: Baseline) -> list[Entry]:
         add(path, node)
         if path in bytecode:
             add(bytecode[path], node, source=path)
-    for path in {parent for child in found for parent in parents(child)}:
+    for path in {parent for child in entries for parent in parents(child)}:
         # overlayfs shows the owner and mode that a directory has in the extension, so they must be
         # those of the image's directory.
         row = baseline.rows.get(path, {"mode": "0755", "uid": 0, "gid": 0})
         label = labels.context(labels.type_of(rules, path or "."))
-        found[path] = Entry(path, "directory", int(row["mode"], 8), row["uid"], row["gid"], label)
-    return [found[path] for path in sorted(found)]
+        entries[path] = Entry(path, "directory", int(row["mode"], 8), row["uid"], row["gid"], label)
+    return [entries[path] for path in sorted(entries)]
 
 
 def _digest(node: Node) -> str:

@@ -90,27 +90,28 @@ def decide(
         running: the machine's units that are not inactive, which includes failed ones.
         script: returns the text of a script in the image, or "".
     """
-    names = {unit.name for unit in running}
+    running_names = {unit.name for unit in running}
     actions = Actions(commands=list(_commands(changed, tree)))
-    enabled = {found["unit"] for path in tree if (found := _ENABLING.fullmatch(path))}
+    enabled = {link["unit"] for path in tree if (link := _ENABLING.fullmatch(path))}
     gone = set()
     for path in changed:
-        if found := _ENABLING.fullmatch(path):
-            name = found["unit"]
+        if link := _ENABLING.fullmatch(path):
+            name = link["unit"]
             # A new link starts its unit if the unit that wants it is running. A unit is stopped
             # when the last link that enables it is deleted.
-            if path in tree and found["wanted_by"] in names and name not in names:
+            if path in tree and link["wanted_by"] in running_names and name not in running_names:
                 actions.start[f"/{path}"] = name
             elif name not in enabled:
                 gone.add(name)
         elif (name := _defined_by(path)) and path not in tree:
             gone.add(name)
-        elif name and _QUADLET.fullmatch(path) and name not in names:
+        elif name and _QUADLET.fullmatch(path) and name not in running_names:
             # The Quadlet generator makes this link, if the file's [Install] section asks for it.
             # The machine starts a unit only if its link exists.
             actions.start[f"/run/systemd/generator/multi-user.target.wants/{name}"] = name
     # If a deleted unit file in /etc overrode one in /usr, the unit still exists.
-    gone -= {name for path in changed if path not in tree and (name := _unhidden(path, tree))}
+    deleted = (path for path in changed if path not in tree)
+    gone -= {name for path in deleted if (name := _unhidden(path, tree))}
     for unit in (unit for unit in running if not _NEVER.fullmatch(unit.name)):
         if gone.intersection(unit_path.names(unit.name)):
             actions.stop.append(unit.name)
@@ -119,7 +120,8 @@ def decide(
     # systemd refuses to start a socket whose service is running, so a running service is restarted
     # together with its socket.
     sockets = (name.removesuffix(".socket") for name in actions.restart if name.endswith(".socket"))
-    actions.restart = sorted({*actions.restart, *({f"{name}.service" for name in sockets} & names)})
+    socket_services = {f"{name}.service" for name in sockets} & running_names
+    actions.restart = sorted({*actions.restart, *socket_services})
     return actions
 
 
@@ -182,15 +184,15 @@ def _uses(
 
 def _with_scripts(named: set[str], text: str, script: Callable[[str], str]) -> tuple[set[str], str]:
     """Add the text of the named scripts, and all that they name in turn."""
-    found = set(named)
+    all_named = set(named)
     pending = list(named)
     while pending:
-        more = _COMMENT.sub("", script(pending.pop()))
-        new = {*_PATH.findall(more)} - found
-        found |= new
+        script_text = _COMMENT.sub("", script(pending.pop()))
+        new = {*_PATH.findall(script_text)} - all_named
+        all_named |= new
         pending += new
-        text += f"\n{more}"
-    return found, text
+        text += f"\n{script_text}"
+    return all_named, text
 
 
 def _is_used(path: str, unit: str, named: set[str]) -> bool:
@@ -203,7 +205,8 @@ def _is_used(path: str, unit: str, named: set[str]) -> bool:
         return found["unit"] in unit_path.names(unit)
     if found := _QUADLET.fullmatch(path):
         return unit == f"{found['stem']}.service"
-    if path in named or any(fnmatchcase(path, key) for key in _READERS if _READERS[key] == unit):
+    read_patterns = (pattern for pattern, reader in _READERS.items() if reader == unit)
+    if path in named or any(fnmatchcase(path, pattern) for pattern in read_patterns):
         return True
     if path.startswith(f"{PAYLOAD}/") and not path.endswith(".py"):
         # A data file is used if the unit imports the package in its directory, or the one above.

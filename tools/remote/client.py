@@ -79,7 +79,7 @@ class Client:
         Raises:
             RemoteError: the server offers no execution, or does not use SHA-256.
         """
-        found = self._call(
+        capabilities = self._call(
             protocol.GET_CAPABILITIES,
             pb.GetCapabilitiesRequest(instance_name=self._instance),
             pb.ServerCapabilities,
@@ -87,8 +87,8 @@ class Client:
             wait_for_ready=bool(wait),
         )
         url = self.endpoint.url
-        cache = found.cache_capabilities
-        if not found.execution_capabilities.exec_enabled:
+        cache = capabilities.cache_capabilities
+        if not capabilities.execution_capabilities.exec_enabled:
             raise RemoteError(
                 f"{url} does not offer remote execution",
                 "to use it as a cache, see docs/release/remote-builds.md",
@@ -105,8 +105,8 @@ class Client:
             request = pb.FindMissingBlobsRequest(
                 instance_name=self._instance, blob_digests=digests[start:][:_DIGESTS_PER_CALL]
             )
-            found = self._call(protocol.FIND_MISSING_BLOBS, request, pb.FindMissingBlobsResponse)
-            missing += map(protocol.key, found.missing_blob_digests)
+            response = self._call(protocol.FIND_MISSING_BLOBS, request, pb.FindMissingBlobsResponse)
+            missing += map(protocol.key, response.missing_blob_digests)
         return missing
 
     def upload(self, keys: Sequence[Key], blobs: Blobs, sent: Callable[[int], None]) -> None:
@@ -116,18 +116,19 @@ class Client:
             RemoteError: the server rejected a blob.
         """
         batch: list[Key] = []
-        size = 0
+        batch_bytes = 0
         for key in keys:
-            cost = key[1] + _BATCH_OVERHEAD
+            _, blob_size = key
+            cost = blob_size + _BATCH_OVERHEAD
             if cost > self._batch_size:
                 self._write(key, blobs[key], sent)
                 continue
-            if size + cost > self._batch_size:
+            if batch_bytes + cost > self._batch_size:
                 self._write_batch(batch, blobs, sent)
                 batch = []
-                size = 0
+                batch_bytes = 0
             batch.append(key)
-            size += cost
+            batch_bytes += cost
         if batch:
             self._write_batch(batch, blobs, sent)
 
@@ -170,13 +171,14 @@ class Client:
 
     def _write(self, key: Key, content: bytes | Path, sent: Callable[[int], None]) -> None:
         name = self._resource("uploads", uuid.uuid4(), "blobs", *key)
+        _, size = key
         call: Any = self._channel.stream_unary(protocol.WRITE, pb.WriteRequest.SerializeToString)
         with content.open("rb") if isinstance(content, Path) else io.BytesIO(content) as file:
 
             def requests() -> Iterator[pb.WriteRequest]:
-                for offset in range(0, key[1], CHUNK):
+                for offset in range(0, size, CHUNK):
                     data = file.read(CHUNK)
-                    last = offset + CHUNK >= key[1]
+                    last = offset + CHUNK >= size
                     yield pb.WriteRequest(
                         resource_name=name, write_offset=offset, data=data, finish_write=last
                     )
@@ -201,7 +203,8 @@ class Client:
 
 
 def _digest(key: Key) -> pb.Digest:
-    return pb.Digest(hash=key[0], size_bytes=key[1])
+    sha256, size = key
+    return pb.Digest(hash=sha256, size_bytes=size)
 
 
 def _certificates(ca_file: str) -> bytes | None:

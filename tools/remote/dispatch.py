@@ -49,7 +49,9 @@ def run_step(
         DebianError: a package that the worker lacks cannot be downloaded.
     """
     spec = StepSpec.parse(spec_file.read_text())
-    packages = {one for path in (spec.tools, *spec.debs) for one in lock.load_packages(path)}
+    packages = {
+        package for path in (spec.tools, *spec.debs) for package in lock.load_packages(path)
+    }
     interpreter = lock.load(_PYTHON_LOCK).subset("cpython315")
     if not toolstree.tree_path(interpreter, store).exists():
         log("unpack the Python interpreter for workers (first use only)")
@@ -67,16 +69,18 @@ def run_step(
     )
 
     def provide(missing: Collection[Key]) -> None:
+        """Download the packages that the server lacks, so that they can be sent."""
         wanted = set(missing)
-        by_digest = {(one.sha256, one.size): one for one in packages}
-        fetch.ensure([one for key, one in by_digest.items() if key in wanted], store, fetched)
+        by_digest = {(package.sha256, package.size): package for package in packages}
+        to_fetch = [package for key, package in by_digest.items() if key in wanted]
+        fetch.ensure(to_fetch, store, log_progress)
 
-    last = time.monotonic()
+    last_logged = time.monotonic()
 
-    def fetched(progress: fetch.Progress) -> None:
-        nonlocal last
-        if time.monotonic() - last >= 1.0:
-            last = time.monotonic()
+    def log_progress(progress: fetch.Progress) -> None:
+        nonlocal last_logged
+        if time.monotonic() - last_logged >= 1.0:
+            last_logged = time.monotonic()
             log(f"fetch {progress.bytes_done >> 20} of {mebibytes(progress.bytes)}")
 
     def report(line: str) -> None:

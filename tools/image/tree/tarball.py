@@ -61,20 +61,23 @@ def write_in_order(
 ) -> Archive:
     """Like `write`, for nodes that `ordered` has returned."""
     members: dict[str, IndexEntry] = {}
-    with path.open("wb") as out, _RangeCopier(base) as source:
+    with path.open("wb") as out, _RangeCopier(base) as copier:
         at = 0
         for node in nodes:
             previous = base.members.get(node.path) if base else None
             if previous is not None and previous.node == node:
-                source.queue(previous.start, previous.end, out)
+                copier.queue(previous.start, previous.end, out)
                 end = at + previous.end - previous.start
             else:
-                source.flush(out)
+                copier.flush(out)
                 end = at + _write_member(out, node, epoch)
             members[node.path] = IndexEntry(_with_archive_blob(node, path, end), at, end)
             at = end
-        source.flush(out)
-        out.write(bytes(-(at + 2 * _BLOCK) % _RECORD + 2 * _BLOCK))
+        copier.flush(out)
+        # An archive ends with two blocks of zeros, and is padded to whole records.
+        end_marker_bytes = 2 * _BLOCK
+        padding = -(at + end_marker_bytes) % _RECORD
+        out.write(bytes(end_marker_bytes + padding))
     return Archive(path, members)
 
 
@@ -84,15 +87,15 @@ def ordered(tree: Mapping[str, Node]) -> list[Node]:
     for node in tree.values():
         if node.kind is Kind.HARDLINK:
             groups.setdefault(node.target, [node.target]).append(node.path)
-    changed: dict[str, Node] = {}
-    for owner, paths in groups.items():
+    relinked: dict[str, Node] = {}
+    for original, paths in groups.items():
         first = min(paths)
         for path in paths:
             if path == first:
-                changed[path] = replace(tree[owner], path=path)
+                relinked[path] = replace(tree[original], path=path)
             else:
-                changed[path] = replace(
-                    tree[owner],
+                relinked[path] = replace(
+                    tree[original],
                     path=path,
                     kind=Kind.HARDLINK,
                     target=first,
@@ -101,15 +104,17 @@ def ordered(tree: Mapping[str, Node]) -> list[Node]:
                 )
     # Compare by path components, so that a directory is directly followed by its contents.
     return sorted(
-        (changed.get(path, node) for path, node in tree.items()),
+        (relinked.get(path, node) for path, node in tree.items()),
         key=lambda node: node.path.split("/"),
     )
 
 
 def _with_archive_blob(node: Node, archive: Path, end: int) -> Node:
+    """Return the node with a blob that reads from its member, which ends at the offset `end`."""
     if node.blob is None:
         return node
-    offset = end - node.blob.size - (-node.blob.size % _BLOCK)
+    padding = -node.blob.size % _BLOCK
+    offset = end - padding - node.blob.size
     return replace(node, blob=Blob(node.blob.size, node.blob.sha256, path=archive, offset=offset))
 
 
@@ -170,8 +175,8 @@ class _RangeCopier:
         left = self._end - self._start
         while left:
             copied = os.sendfile(out.fileno(), self._file.fileno(), position, left)
-            position = position + copied
-            left = left - copied
+            position += copied
+            left -= copied
         out.seek(0, os.SEEK_END)
         self._start = self._end = 0
 
