@@ -125,12 +125,12 @@ class Guard:
         lost = list(self._withdrawn_losses(state, channel, new))
         for offer in replaced(channel, new.version):
             if existing_offer is None or offer.since >= existing_offer.since:
-                found = self._compare(state, channel, offer, new)
-                lost += self.as_losses(found, channel, offer.version, new)
+                regressions = self._compare(state, channel, offer, new)
+                lost += self.as_losses(regressions, channel, offer.version, new)
         return tuple(lost)
 
     def as_losses(
-        self, found: Sequence[Regression], channel: Channel, old: Version, new: Contents
+        self, regressions: Sequence[Regression], channel: Channel, old: Version, new: Contents
     ) -> Iterator[Loss]:
         """Turn the regressions from the release `old` to `new` into losses for the channel's rules.
 
@@ -139,15 +139,14 @@ class Guard:
         """
         where = f"{channel.name} has in {old}"
         if channel.offer(old) is None:
-            where = (
-                f"{channel.name} had in the withdrawn {'hotfix' if old.branch else 'release'} {old}"
-            )
-        older = {lost.name: lost for lost in found if lost.kind is Kind.PACKAGE}
-        held = self._held(new) if older else {}
-        for lost in found:
+            noun = "hotfix" if old.branch else "release"
+            where = f"{channel.name} had in the withdrawn {noun} {old}"
+        downgrades = {lost.name: lost for lost in regressions if lost.kind is Kind.PACKAGE}
+        held = self._held(new) if downgrades else {}
+        for lost in regressions:
             cause = lost
             if lost.kind is Kind.VULNERABILITY:
-                cause = older.get(_affected_package(new, lost.name), lost)
+                cause = downgrades.get(_affected_package(new, lost.name), lost)
             subject = cause.name[:12] if cause.kind is Kind.COMMIT else cause.name
             yield Loss(
                 name=f"{cause.kind}:{subject}",
@@ -177,11 +176,13 @@ class Guard:
             if old.version == new.version or old.version.build > new.version.build:
                 continue
             try:
-                found = self._compare(state, older, old, self.published(state, newer.name, new))
+                regressions = self._compare(
+                    state, older, old, self.published(state, newer.name, new)
+                )
             except DamagedError as error:
-                found = [_unknown(new.version, error.message)]
-            if found:
-                yield Lack(newer.name, new.version, older.name, old.version, tuple(found))
+                regressions = [_unknown(new.version, error.message)]
+            if regressions:
+                yield Lack(newer.name, new.version, older.name, old.version, tuple(regressions))
 
     def _compare(
         self, state: State, channel: Channel, offer: Offer, new: Contents
@@ -194,9 +195,10 @@ class Guard:
         packages = lost_packages(old, new)
         # An assessment lists a release's vulnerabilities. Those of the releases before `old` show
         # which ones `old` has fixed. They are read only if `new` has assessments to compare.
+        earlier_versions = _earlier(channel, old.version) if new.assessments else []
         earlier = (
             contents.assessments(self.store, state, channel.name, version)
-            for version in (_earlier(channel, old.version) if new.assessments else ())
+            for version in earlier_versions
         )
         already_reported = {name for downgrade in packages for name in downgrade.fixes}
         open_again = [
@@ -214,9 +216,11 @@ class Guard:
         its own, which `new` may lack. For any other release, the failed comparison is ignored.
         """
         for gone in withdrawn_predecessors(channel, new.version):
-            found = self._compare_withdrawn(state, channel.name, gone, new)
-            found = [lost for lost in found if gone.branch or lost.kind is not Kind.UNKNOWN]
-            yield from self.as_losses(found, channel, gone, new)
+            regressions = self._compare_withdrawn(state, channel.name, gone, new)
+            regressions = [
+                lost for lost in regressions if gone.branch or lost.kind is not Kind.UNKNOWN
+            ]
+            yield from self.as_losses(regressions, channel, gone, new)
 
     def _held(self, release: Contents) -> dict[str, str]:
         """Return the reasons of the holds that a release obeys, by source package.
@@ -230,7 +234,7 @@ class Guard:
             return {}
         data = tree.read_object("blob", f"{release.commit}:{path.as_posix()}")
         packages = [item for part in release.packages.values() for item in part.items()]
-        found = {}
+        reasons = {}
         for hold in holds.parse(textfile.decode(data, str(path)), self.checkout.brand):
             wanted = "linux" if hold.package == "kernel" else hold.package
             for name, package in packages:
@@ -238,8 +242,8 @@ class Guard:
                 is_named = wanted in (name, source)
                 is_at_version = hold.version in (package["version"], package.get("source_version"))
                 if is_named and is_at_version and not hold.expired:
-                    found[source] = blank_controls(hold.reason) or "it is held"
-        return found
+                    reasons[source] = blank_controls(hold.reason) or "it is held"
+        return reasons
 
     def _compare_withdrawn(
         self, state: State, channel: str, version: Version, new: Contents
@@ -347,7 +351,7 @@ def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Versi
     """
     existing_offer = channel.offer(version)
     for gone in channel.withdrawn:
-        is_not_superseded = not any(
+        is_superseded = any(
             gone.version < offer.version < version
             and (offer.rollout == 100 or offer.since > gone.when)
             for offer in channel.offers
@@ -355,7 +359,7 @@ def withdrawn_predecessors(channel: Channel, version: Version) -> Iterator[Versi
         was_compared = existing_offer is not None and (
             gone.when < existing_offer.since or not gone.version.branch
         )
-        if gone.version < version and is_not_superseded and not was_compared:
+        if gone.version < version and not is_superseded and not was_compared:
             yield gone.version
 
 
@@ -420,7 +424,9 @@ def _earlier(channel: Channel, version: Version) -> list[Version]:
 
 def _age(name: str, offer: Offer) -> tuple[int, int]:
     """Return a sort key that puts the lines first, by BUILD, and then stable, beta and alpha."""
-    return (-CHANNELS.index(name), 0) if name in CHANNELS else (-len(CHANNELS), offer.version.build)
+    if name in CHANNELS:
+        return -CHANNELS.index(name), 0
+    return -len(CHANNELS), offer.version.build
 
 
 def _unknown(version: Version, why: str) -> Regression:

@@ -58,10 +58,10 @@ def lost_packages(old: Contents, new: Contents) -> list[Regression]:
 
 def replaced_databases(old: Contents, new: Contents) -> list[Regression]:
     """Return each database server of `old` that `new` has only in another major version."""
-    before, after = (
-        {name for part in release.packages.values() for name in filter(DATABASE.fullmatch, part)}
-        for release in (old, new)
-    )
+    before = _databases(old)
+    after = _databases(new)
+    if not after:
+        return []
     successors = " and ".join(sorted(after))
     return [
         Regression(
@@ -70,8 +70,11 @@ def replaced_databases(old: Contents, new: Contents) -> list[Regression]:
             f"{name} would be replaced by {successors}, which cannot open its databases",
         )
         for name in sorted(before - after)
-        if after
     ]
+
+
+def _databases(release: Contents) -> set[str]:
+    return {name for part in release.packages.values() for name in part if DATABASE.fullmatch(name)}
 
 
 def older_packages(old: Contents, new: Contents) -> list[Regression]:
@@ -80,7 +83,7 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
     The binary packages of one source, such as libssl3 and openssl, give a single regression.
     """
     # The lost CVE fixes, by (source package, version in `old`, version in `new`).
-    found: dict[tuple[str, str, str], set[str]] = {}
+    lost_fixes: dict[tuple[str, str, str], set[str]] = {}
     for part in old.packages.keys() & new.packages.keys():
         before = old.packages[part]
         after = new.packages[part]
@@ -90,10 +93,11 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
             with suppress(ValueError):  # Only Debian's versions have an order.
                 if compare(now["version"], was["version"]) < 0:
                     key = was.get("source", name), was["version"], now["version"]
-                    fixes = found.setdefault(key, set())
+                    fixes = lost_fixes.setdefault(key, set())
                     has_changelog = "changes" in was
-                    fixes.update(fixed_cves(now, was) if has_changelog else ())
-    return [_older_package(*key, sorted(fixes)) for key, fixes in sorted(found.items())]
+                    if has_changelog:
+                        fixes.update(fixed_cves(now, was))
+    return [_older_package(*key, sorted(fixes)) for key, fixes in sorted(lost_fixes.items())]
 
 
 def reopened(
@@ -108,7 +112,7 @@ def reopened(
     A vulnerability that only `new` has ever had is no regression, since almost every new kernel has
     some.
     """
-    found = {}
+    package_by_id = {}
     for by_flavor in earlier:
         for flavor in by_flavor.keys() & old.assessments.keys() & new.assessments.keys():
             earlier_assessment = by_flavor[flavor]
@@ -116,22 +120,22 @@ def reopened(
                 # An assessment from before the CVE was published cannot list it. So `is_free_of`
                 # needs a time at which the CVE was known.
                 if old.assessments[flavor].is_free_of(name, known_at=earlier_assessment.as_of):
-                    found[name] = new.assessments[flavor].by_id[name][0].package
+                    package_by_id[name] = new.assessments[flavor].by_id[name][0].package
     return [
         Regression(Kind.VULNERABILITY, name, f"{name} in {package} would be open again")
-        for name, package in sorted(found.items())
+        for name, package in sorted(package_by_id.items())
     ]
 
 
-def listing(found: Sequence[Regression]) -> str:
+def listing(regressions: Sequence[Regression]) -> str:
     """Return one indented line for each regression, to append to a message that ends in a colon."""
-    return "".join(f"\n  {printable(line)}" for line in _lines(found))
+    return "".join(f"\n  {printable(line)}" for line in _lines(regressions))
 
 
-def _lines(found: Sequence[Regression]) -> Iterator[str]:
-    yield from (regression.detail for regression in found[:_MAX_LINES])
-    if len(found) > _MAX_LINES:
-        yield f"and {len(found) - _MAX_LINES} more"
+def _lines(regressions: Sequence[Regression]) -> Iterator[str]:
+    yield from (regression.detail for regression in regressions[:_MAX_LINES])
+    if len(regressions) > _MAX_LINES:
+        yield f"and {len(regressions) - _MAX_LINES} more"
 
 
 def _older_package(source: str, was: str, now: str, fixes: Sequence[str]) -> Regression:

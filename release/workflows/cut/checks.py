@@ -136,15 +136,15 @@ def _identity(candidate: Candidate) -> Iterator[str]:
     version = str(candidate.version)
     name = f"{candidate.brand.id}_{candidate.version}"
     architecture = candidate.variant.architecture.name
-    for what, found, expected in (
+    for what, actual, expected in (
         ("the UKI's version", uki["release"], version),
         ("the UKI's name", uki["name"], name),
         ("the disk image's architecture", image.get("architecture", "x86-64"), architecture),
         ("the disk image's version", image["release"], version),
         ("the disk image's kernel command line", image["cmdline"], uki["cmdline"]),
     ):
-        if found != expected:
-            yield f"{what} is {found!r}, expected {expected!r}"
+        if actual != expected:
+            yield f"{what} is {actual!r}, expected {expected!r}"
 
 
 def _digests(candidate: Candidate) -> Iterator[str]:
@@ -163,10 +163,10 @@ def _verity(candidate: Candidate) -> Iterator[str]:
         # The slot is a file system followed by its hash tree. Cut the tree off, and compute it
         # again. The UUID does not affect the root hash, so any value will do.
         os.truncate(data, slot["erofs_bytes"])
-        found, _ = verity.tree(data, bytes.fromhex(slot["salt"]), UUID(int=0))
-    if found.root_hash != slot["root_hash"]:
-        yield f"the slot's root hash is {found.root_hash}, expected {slot['root_hash']}"
-    if f" {found.root_hash} " not in facts["cmdline"]:
+        computed, _ = verity.tree(data, bytes.fromhex(slot["salt"]), UUID(int=0))
+    if computed.root_hash != slot["root_hash"]:
+        yield f"the slot's root hash is {computed.root_hash}, expected {slot['root_hash']}"
+    if f" {computed.root_hash} " not in facts["cmdline"]:
         yield "the signed kernel command line has a different root hash"
 
 
@@ -201,7 +201,9 @@ def _files(candidate: Candidate) -> Iterator[str]:
     spdx = candidate.read_json("sbom-spdx")
     in_sbom = {
         file["fileName"].removeprefix("./"): next(
-            sum_["checksumValue"] for sum_ in file["checksums"] if sum_["algorithm"] == "SHA256"
+            checksum["checksumValue"]
+            for checksum in file["checksums"]
+            if checksum["algorithm"] == "SHA256"
         )
         for file in spdx["files"]
     }
@@ -251,10 +253,10 @@ def _traces(candidate: Candidate) -> Iterator[str]:
         and artifact.name not in candidate.archives
     ]
     clean = allow_internal_names(candidate.brand.clean, candidate.source_tree)
-    found = find_traces(clean, candidate.rootfs_tar, artifacts, candidate.archives.values())
-    for note in found.notes():
+    search = find_traces(clean, candidate.rootfs_tar, artifacts, candidate.archives.values())
+    for note in search.notes():
         candidate.log(note)
-    yield from map(str, found.traces)
+    yield from map(str, search.traces)
 
 
 def _keys(files: ReleaseFiles) -> Iterator[str]:

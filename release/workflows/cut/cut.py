@@ -206,14 +206,15 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     kinds = (
         variant.kind(kind) for variant in request.brand.variants for kind in (Kind.SLOT, Kind.UKI)
     )
-    unbuilt = Manifest(version, tuple(Artifact(kind, "0" * 64, 0, kind) for kind in kinds))
+    placeholders = (Artifact(name=kind, sha256="0" * 64, size=0, kind=kind) for kind in kinds)
+    unbuilt = Manifest(version, tuple(placeholders))
     commit_only = contents.Contents(version, WorkTree(request.root).head())
     losses = _losses(request, state, commit_only)
     if state and request.guard:
         losses += tuple(
             downgrades.in_locks(request.guard, state, request.channel, request.brand, version)
         )
-    facts = ReleaseFacts(None, losses=losses)
+    facts = ReleaseFacts(results=None, losses=losses)
     return version, _preview(request, state, unbuilt, facts, request.now)
 
 
@@ -276,7 +277,7 @@ def _build_and_publish(
             manifest = _stage(request, effects, tree, built, stage, version)
             staged = contents.of_staged(stage.files, manifest, commit)
             state = request.repository.state()
-            untested = ReleaseFacts(None, losses=_losses(request, state, staged))
+            untested = ReleaseFacts(results=None, losses=_losses(request, state, staged))
             _preview(request, state, manifest, untested, effects.clock())
             verdicts = _check(request, effects, built, stage, manifest, gate)
             record = _qualify(request, effects, stage, manifest) if gate else None
@@ -331,8 +332,8 @@ def _stage(
     effects.detail(f"stage {len(built.specs)} artifacts")
     artifacts = collect(built.specs, request.root, stage)
     text = release_notes.notes(tree, request.brand, version)
-    named = (f"{request.brand.id}_{version}.md", text)
-    return finish(stage, version, artifacts, named, _fields(request, tree))
+    notes_file = (f"{request.brand.id}_{version}.md", text)
+    return finish(stage, version, artifacts, notes_file, _fields(request, tree))
 
 
 def _check(
@@ -368,9 +369,9 @@ def _check(
     _require_checks_passed(verdicts)
     for variant in request.brand.variants[1:]:
         rootfs_tar = built.output(variant.role("tree"), "root.tar", request.root)
-        own = replace(candidate, rootfs_tar=rootfs_tar, archives={}, variant=variant)
-        found = run_checks(own, _prefixed(effects.detail, variant.name), checks)
-        _require_checks_passed(found, f" ({variant})")
+        other = replace(candidate, rootfs_tar=rootfs_tar, archives={}, variant=variant)
+        other_verdicts = run_checks(other, _prefixed(effects.detail, variant.name), checks)
+        _require_checks_passed(other_verdicts, f" ({variant})")
     return verdicts
 
 
@@ -394,9 +395,8 @@ def _qualify(
 
 def _with_boot(verdicts: tuple[CheckResult, ...], record: Record | None) -> tuple[CheckResult, ...]:
     """Add the result of `boot`, if the gate ran it. A waived boot counts as skipped."""
-    boots = [
-        finding for finding in (record.findings if record else ()) if finding.name == BOOT.name
-    ]
+    findings = record.findings if record else ()
+    boots = [finding for finding in findings if finding.name == BOOT.name]
     return (*verdicts, *(CheckResult(BOOT, (), skipped=bool(finding.waiver)) for finding in boots))
 
 
@@ -442,18 +442,15 @@ def _sign_for_secure_boot(
     built = artifact_set(request.root, brand, version)
     effects.detail(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
     has_iso = brand.formats is None or "iso" in brand.formats
-    signed = ("uki", "live") if has_iso else ("uki",)
-    roles = [variant.role(role) for variant in brand.variants for role in signed]
+    signed_roles = ("uki", "live") if has_iso else ("uki",)
+    roles = [variant.role(role) for variant in brand.variants for role in signed_roles]
 
     def build_unsigned() -> tuple[bytes, ...]:
         """Build the UKIs, and return the data that still lacks a signature."""
         effects.build(tuple(built.addresses[role] for role in roles))
         facts = (built.output(role, "uki.json", request.root) for role in roles)
-        return tuple(
-            dict.fromkeys(
-                payload for path in facts for payload in secureboot.unsigned_payloads(path)
-            )
-        )
+        unsigned = (payload for path in facts for payload in secureboot.unsigned_payloads(path))
+        return tuple(dict.fromkeys(unsigned))
 
     module_digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
     # Signing a module changes the UKI, so the UKI is built only once all modules are signed.

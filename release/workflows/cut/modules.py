@@ -32,9 +32,11 @@ ENTRY_POINT_DIRS = (
 _METAL_PROGRAMS = "os/metal/overlay/usr/lib/strake"
 _MAX_SCRIPT_SIZE = 1 << 20
 _RUN = re.compile(r"python[\d.]*[\"']?\s(?:[^\n;|&]*?\s)?-m\s*[\"']?([A-Za-z_][\w.]*)")
+"""Captures MODULE in a command such as `python3 -I -m MODULE`."""
 _DOTTED_NAME = re.compile(r"(?<![\w./-])[A-Za-z_]\w*(?:\.\w+)+(?![\w/-])")
 _FILE = re.compile(rf"{PAYLOAD}/([\w/]+)\.py\b")
 _LAUNCHED = re.compile(r"/usr/lib/strake/[\w-]+ (\w+(?:\.\w+)+)")
+"""Captures MODULE in a command such as `/usr/lib/strake/LAUNCHER MODULE`."""
 _SCRIPT = re.compile(r"#!.*\bpython")
 _INIT = "__init__"
 _MAIN = "__main__"
@@ -55,14 +57,18 @@ def unused(tree: Path, sources: Path) -> tuple[str, ...]:
     for text in programs:
         imports.follow_program(text)
     used = {prefix for name in imports.reached for prefix in _prefixes(name)}
-    found = set()
+    unused_paths = set()
     for name, (path, _) in modules.items():
-        first = next((prefix for prefix in _prefixes(name) if prefix not in used), None)
-        if first is None or ("." in first and not _is_first_party(first, sources)):
+        outermost_unused = next((prefix for prefix in _prefixes(name) if prefix not in used), None)
+        if outermost_unused is None:
             continue
-        single_file = first == name and not path.endswith(f"/{_INIT}.py")
-        found.add(f"{PAYLOAD}/{path if single_file else first.replace('.', '/')}")
-    return tuple(sorted(found))
+        is_in_used_package = "." in outermost_unused
+        if is_in_used_package and not _is_first_party(outermost_unused, sources):
+            continue
+        is_single_file = outermost_unused == name and not path.endswith(f"/{_INIT}.py")
+        relative = path if is_single_file else outermost_unused.replace(".", "/")
+        unused_paths.add(f"{PAYLOAD}/{relative}")
+    return tuple(sorted(unused_paths))
 
 
 def _prefixes(name: str) -> Iterator[str]:
@@ -97,10 +103,11 @@ def _read(tree: Path) -> tuple[dict[str, tuple[str, bytes]], list[str]]:
             if path.startswith(f"{PAYLOAD}/"):
                 inner = path.removeprefix(f"{PAYLOAD}/")
                 if name := _name(inner):
-                    modules[name] = inner, file.read() if inner.endswith(".py") else b""
+                    source = file.read() if inner.endswith(".py") else b""
+                    modules[name] = (inner, source)
             elif member.size <= _MAX_SCRIPT_SIZE:
                 data = file.read()
-                if b"\0" not in data[:1024]:
+                if b"\0" not in data[:1024]:  # It is text.
                     programs.append(data.decode("utf-8", "replace"))
     return modules, programs
 
@@ -110,10 +117,11 @@ def _name(path: str) -> str:
     file = PurePosixPath(path)
     if file.suffix not in (".py", ".so") or "__pycache__" in file.parts:
         return ""
-    *packages, stem = *file.parts[:-1], file.name.partition(".")[0]
+    packages = file.parts[:-1]
+    stem = file.name.partition(".")[0]
     if file.suffix == ".so" and not stem.isidentifier():
         return ""  # A library of compiled modules, which is loaded by its path.
-    return ".".join(packages if stem == _INIT else [*packages, stem])
+    return ".".join(packages if stem == _INIT else (*packages, stem))
 
 
 class _Imports:
@@ -138,7 +146,9 @@ class _Imports:
         while pending:
             name = pending.pop()
             if name.endswith(_ANY):
-                pending += (one for one in self._modules if _package(one) == _package(name))
+                pending += (
+                    module for module in self._modules if _package(module) == _package(name)
+                )
                 continue
             if _ANY in name:
                 pending += fnmatch.filter(self._modules, name)
@@ -167,12 +177,13 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
     for node in ast.walk(tree):
         match node:
             case ast.Import(names):
-                yield from (each.name for each in names)
+                yield from (alias.name for alias in names)
             case ast.ImportFrom(module, names, level):
-                base = here[: len(here) - (level or 1) + 1] if level else []
+                # `level` counts the leading dots. One dot means the current package.
+                base = here[: len(here) - level + 1] if level else []
                 source = ".".join([*base, *([module] if module else [])])
                 yield source
-                yield from (f"{source}.{each.name}" for each in names)
+                yield from (f"{source}.{alias.name}" for alias in names)
             case ast.Call(
                 ast.Name("__import__" | "import_module") | ast.Attribute(_, "import_module"),
                 [first, *_],
@@ -187,9 +198,9 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
             case ast.List(items) | ast.Tuple(items):
                 for flag, started in itertools.pairwise(items):
                     if "-m" in _string_literal(flag):
-                        yield from (
-                            n for m in _string_literal(started) for n in (m, f"{m}.{_MAIN}")
-                        )
+                        for program in _string_literal(started):
+                            yield program
+                            yield f"{program}.{_MAIN}"
 
 
 def _string_literal(node: ast.AST) -> tuple[str, ...]:

@@ -31,7 +31,8 @@ class WrongCertificateError(ReleaseError):
 
 def unsigned_payloads(facts: Path) -> tuple[bytes, ...]:
     """Return the data that still needs a signature, according to the uki.json of a UKI build."""
-    return tuple(map(bytes.fromhex, json.loads(facts.read_text()).get("unsigned", {}).values()))
+    unsigned = json.loads(facts.read_text()).get("unsigned", {})
+    return tuple(bytes.fromhex(payload) for payload in unsigned.values())
 
 
 def load_certificate(path: Path) -> Certificate:
@@ -64,21 +65,26 @@ def sign_digests(brand: Brand, digests: Iterable[bytes], signer: RsaSigner) -> P
 
 
 def _store(brand: Brand, signed: Iterable[tuple[bytes, bytes, bytes]]) -> Path:
-    """Verify and save signatures. Each comes after what identifies it, and the signed digest."""
+    """Verify and save signatures.
+
+    Each item of `signed` is (the data that identifies the signature, the digest, the signature).
+    """
     certificate = brand.keys.secure_boot_certificate
     loaded = load_certificate(certificate)
     public = loaded.public_key()
     der = loaded.public_bytes(Encoding.DER)
-    found = signatures.load(brand.directory)
+    stored = signatures.load(brand.directory)
     for data, digest, signature in signed:
         if not (isinstance(public, RSAPublicKey) and verifies(public, signature, digest)):
             raise WrongCertificateError(
                 f"{brand.keys.key_uri} does not match the certificate {certificate}",
                 "set a matching key and certificate in [keys] of brand.toml",
             )
-        # A new line goes first and so ends in a comma, which lets git merge by union.
         name = signatures.signature_id(data, der)
-        found = {name: signature} | {other: kept for other, kept in found.items() if other != name}
+        others = {other: kept for other, kept in stored.items() if other != name}
+        # The new entry goes first, so that its line in the JSON file ends in a comma. git can then
+        # merge two such changes by keeping the lines of both.
+        stored = {name: signature} | others
     path = brand.directory / signatures.SIGNATURES_FILE
-    path.write_text(signatures.dump(found))
+    path.write_text(signatures.dump(stored))
     return path

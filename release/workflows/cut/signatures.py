@@ -44,7 +44,9 @@ def verify_release(
             bundle = parse_bundle((directory / f"{name}{SUFFIX}").read_bytes(), name)
             if name in digests:
                 signers.check_file(bundle, digests[name], name)
-            elif not signers.check_statement(bundle, name).subjects.items() <= digests.items():
+                continue
+            subjects = signers.check_statement(bundle, name).subjects
+            if not subjects.items() <= digests.items():
                 raise SigningError(f"{name}: is about other files")
 
 

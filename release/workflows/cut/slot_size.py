@@ -32,12 +32,12 @@ def require_fit(brand: Brand, store: Store, state: State | None) -> None:
     """Raise SlotSizeError if a published release has promised to fit smaller slots."""
     if state is None:
         return
-    for version, size in sorted(_published(store, state), key=lambda found: found[1]):
-        if size < brand.oldest_slot_mib:
+    for version, mib in sorted(_published(store, state), key=lambda pair: pair[1]):
+        if mib < brand.oldest_slot_mib:
             raise SlotSizeError(
-                f"machines that run {version} may have root slots of {size} MiB, which cannot grow,"
+                f"machines that run {version} may have root slots of {mib} MiB, which cannot grow,"
                 f" but brand.toml allows a system of {brand.oldest_slot_mib} MiB",
-                f"set oldest_slot_size_mib = {size}; new machines still get slot_size_mib",
+                f"set oldest_slot_size_mib = {mib}; new machines still get slot_size_mib",
             )
 
 

@@ -128,13 +128,13 @@ def check_free_space(specs: tuple[ArtifactSpec, ...], root: Path, repository: Pa
     Raises:
         StageError: there is not enough free space.
     """
-    need = sum(each.path(root).stat().st_size for each in specs) + _HEADROOM
+    need = sum(spec.path(root).stat().st_size for spec in specs) + _HEADROOM
     repository.parent.mkdir(parents=True, exist_ok=True)
     directory = repository if repository.exists() else repository.parent
     if directory.stat().st_dev != repository.parent.stat().st_dev:
         # The repository is a separate mount, so staged files must be copied rather than linked.
         need *= 2
-    free = min(shutil.disk_usage(each).free for each in (directory, repository.parent))
+    free = min(shutil.disk_usage(path).free for path in (directory, repository.parent))
     if free < need:
         raise StageError(
             f"{directory}: the disk has {mebibytes(free)} left, a release needs {mebibytes(need)}",
@@ -150,13 +150,13 @@ def collect(specs: tuple[ArtifactSpec, ...], root: Path, stage: Stage) -> tuple[
     Raises:
         StageError: a build output is missing.
     """
-    for each in specs:
-        if not each.path(root).is_file():
+    for spec in specs:
+        if not spec.path(root).is_file():
             raise StageError(
-                f"{each.address} did not produce {each.file}", "build that target alone to see why"
+                f"{spec.address} did not produce {spec.file}", "build that target alone to see why"
             )
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
-        return tuple(pool.map(lambda each: _copy(each, root, stage), specs))
+        return tuple(pool.map(lambda spec: _copy(spec, root, stage), specs))
 
 
 def _copy(spec: ArtifactSpec, root: Path, stage: Stage) -> Artifact:

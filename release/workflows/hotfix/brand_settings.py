@@ -35,14 +35,14 @@ def with_values(text: str, table: str, values: Mapping[str, Value]) -> str:
     text = text.removesuffix("\n") + "\n"
     if table not in document:
         text += f"\n[{table}]\n"
-    if found := re.search(rf"(?m)^[ \t]*\[[ \t]*{table}[ \t]*\].*\n((?:(?![ \t]*\[).*\n)*)", text):
-        body = found[1]
+    header = rf"^[ \t]*\[[ \t]*{table}[ \t]*\].*\n"
+    lines_to_next_header = r"(?:(?![ \t]*\[).*\n)*"
+    if match := re.search(rf"(?m){header}(?P<body>{lines_to_next_header})", text):
+        body = match["body"]
         for name, value in changed.items():
-            literal = toml.quote(value) if isinstance(value, str) else value
-            line = "" if value is None else f"{name} = {literal}\n"
-            old = re.search(rf"(?m)^[ \t]*{name}[ \t]*=.*\n", body)
-            body = body[: old.start()] + line + body[old.end() :] if old else line + body
-        text = text[: found.start(1)] + body + text[found.end(1) :]
+            body = _with_value(body, name, value)
+        text = text[: match.start("body")] + body + text[match.end("body") :]
+    # The text is accepted only if it parses to exactly the intended document.
     after = {name: value for name, value in (before | changed).items() if value is not None}
     with suppress(HotfixError):
         if parse(text) == document | {table: after}:
@@ -51,3 +51,12 @@ def with_values(text: str, table: str, values: Mapping[str, Value]) -> str:
         f"[{table}] in the release's brand.toml cannot be edited automatically",
         f"set {', '.join(changed)} as that release does, and make the change on the hotfix branch",
     )
+
+
+def _with_value(body: str, name: str, value: Value) -> str:
+    """Replace or remove a key's line in the body of a table. A new key goes first."""
+    literal = toml.quote(value) if isinstance(value, str) else value
+    line = "" if value is None else f"{name} = {literal}\n"
+    if old := re.search(rf"(?m)^[ \t]*{name}[ \t]*=.*\n", body):
+        return body[: old.start()] + line + body[old.end() :]
+    return line + body

@@ -4,7 +4,6 @@ Usually, the user works in the tree from which releases are built. In a product,
 commit of the merged tree, while tags and branches are in the product's repository.
 """
 
-import itertools
 import re
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -136,7 +135,8 @@ class Checkout:
         A cut writes the repository's ID and timestamp version into its tag's message. A repository
         with a lower timestamp version has gone back in time, as after a restore from a backup.
         """
-        return list(filter(None, itertools.starmap(LastSeen.in_tag, self.release_tags().items())))
+        states = (LastSeen.in_tag(name, message) for name, message in self.release_tags().items())
+        return [state for state in states if state]
 
     def tagged_versions(self, repository: LastSeen) -> set[Version]:
         """Return the versions that the tags say were published in a repository."""
@@ -162,7 +162,9 @@ class Checkout:
         main = next(filter(self._has_brand, _MAIN_BRANCHES), "")
         if main.startswith("origin/"):
             signed = tree.log(main, self.brand_path / SIGNATURES_FILE)
-            candidates += [c.id[:12] for c in signed if c.subject.startswith("Sign the UKI")]
+            candidates += [
+                commit.id[:12] for commit in signed if commit.subject.startswith("Sign the UKI")
+            ]
         root = self.brand_path / "trust/1.root.json"
         if not tree.has_path("HEAD", root):  # Compare the root that brand.toml names instead.
             root = self.brand_path / brand.root.relative_to(brand.directory)
@@ -183,7 +185,9 @@ class Checkout:
         If the result is not "", `built` has `commit`. With `fetch`, a missing commit is looked for
         again after a fetch from `origin`.
         """
-        return self._find(commit) or (self._find(commit) if fetch and self.fetch() else "")
+        if own := self._find(commit):
+            return own
+        return self._find(commit) if fetch and self.fetch() else ""
 
     def fetch(self) -> bool:
         """Fetch the branches and tags of `origin`, once. Return whether that was tried now."""
@@ -204,7 +208,8 @@ class Checkout:
         own = self.find(commit)
         if not own:
             raise HotfixError(f"{version} is not tagged: this clone lacks commit {commit[:12]}")
-        if (tagged := self.own.resolve(f"refs/tags/{name}")) == own:
+        tagged = self.own.resolve(f"refs/tags/{name}")
+        if tagged == own:
             return False
         command = f"git tag --annotate --message {version} {name} {own[:12]}"
         if tagged:

@@ -84,6 +84,10 @@ def _relevant(paths: Iterable[str], brand: str) -> list[str]:
     return [
         path
         for path in paths
-        if not _BOOKKEEPING.fullmatch(path)
-        and not ((match := _BRAND.fullmatch(path)) and match[1] != brand)
+        if not _BOOKKEEPING.fullmatch(path) and not _is_of_other_brand(path, brand)
     ]
+
+
+def _is_of_other_brand(path: str, brand: str) -> bool:
+    match = _BRAND.fullmatch(path)
+    return match is not None and match[1] != brand

@@ -59,11 +59,13 @@ class Contents:
 
 def published_versions(state: State | None) -> frozenset[Version]:
     """Return all versions that are published in, or were withdrawn from, any channel."""
-    found: set[Version] = set()
-    for channel in filter(None, map(state.channel, state.channel_names())) if state else ():
-        found |= {offer.version for offer in channel.offers}
-        found |= {withdrawal.version for withdrawal in channel.withdrawn}
-    return frozenset(found)
+    if state is None:
+        return frozenset()
+    versions: set[Version] = set()
+    for channel in filter(None, map(state.channel, state.channel_names())):
+        versions |= {offer.version for offer in channel.offers}
+        versions |= {withdrawal.version for withdrawal in channel.withdrawn}
+    return frozenset(versions)
 
 
 def manifest_of(store: Store, channel: str, offer: Offer) -> Manifest:
@@ -101,7 +103,8 @@ def _locate(store: Store, channel: str, version: Version, artifact: Artifact) ->
 
 def of_staged(directory: Path, manifest: Manifest, commit: str) -> Contents:
     """Read the staged files of a cut."""
-    return Contents(manifest.version, commit, _packages(manifest, lambda a: directory / a.name))
+    packages = _packages(manifest, lambda artifact: directory / artifact.name)
+    return Contents(manifest.version, commit, packages)
 
 
 def published_commit(store: Store, state: State, channel: str, version: Version) -> str:
@@ -126,7 +129,8 @@ def published_commit(store: Store, state: State, channel: str, version: Version)
     blob = Blob(PROVENANCE, file.hashes["sha256"], file.length)
     data = published_file(store, channel, version, blob).read_bytes()
     with suppress(BundleError):
-        if isinstance(content := parse_bundle(data, PROVENANCE).content, Envelope):
+        content = parse_bundle(data, PROVENANCE).content
+        if isinstance(content, Envelope):
             commit = commit_of(parse_statement(content.payload, PROVENANCE))
             return commit if _COMMIT.fullmatch(commit) else ""
     return ""
@@ -136,14 +140,14 @@ def assessments(
     store: Store, state: State, channel: str, version: Version
 ) -> dict[str, Assessment]:
     """Return the intact lists of vulnerabilities that a channel has for a release, by flavor."""
-    found = {}
+    by_flavor = {}
     for file in supplements.listed(state, channel, VULNERABILITIES).values():
         fields = custom_fields(file.custom)
         if fields.get("version") == str(version):
             with suppress(MetadataError):
                 data = supplements.read(store, file) or b""
-                found[str(fields.get("flavor"))] = vulnerabilities.decode(data, file.path)
-    return found
+                by_flavor[str(fields.get("flavor"))] = vulnerabilities.decode(data, file.path)
+    return by_flavor
 
 
 def _packages(
@@ -156,7 +160,7 @@ def _packages(
     the same kind. So for an extension or the toolbox, the key is the part of the SBOM's file name
     that follows the release's version.
     """
-    found = {}
+    by_part = {}
     for artifact in manifest.artifacts:
         # `locate` checks a published file against its signed digest. So a file that cannot be
         # parsed here is not damaged, but has a format that this code does not know. It is skipped.
@@ -164,16 +168,16 @@ def _packages(
             if _IMAGE_LIST.fullmatch(artifact.kind):
                 data = locate(artifact).read_bytes()
                 text = lzma.decompress(data) if artifact.name.endswith(".xz") else data
-                found[artifact.kind] = dict(json.loads(text)["packages"])
+                by_part[artifact.kind] = dict(json.loads(text)["packages"])
             elif _PART_LIST.fullmatch(artifact.kind):
                 part = artifact.name.rpartition(str(manifest.version))[2]
-                found[part] = _components(json.loads(locate(artifact).read_bytes()))
-    return found
+                by_part[part] = _components(json.loads(locate(artifact).read_bytes()))
+    return by_part
 
 
 def _components(sbom: Mapping[str, Any]) -> dict[str, Package]:
     """Return the binary Debian packages of a CycloneDX document."""
-    found: dict[str, Package] = {}
+    packages: dict[str, Package] = {}
     for component in sbom["components"]:
         purl = component.get("purl", "")
         if purl.startswith("pkg:deb/") and "arch=source" not in purl:
@@ -181,5 +185,5 @@ def _components(sbom: Mapping[str, Any]) -> dict[str, Package]:
                 entry["name"]: entry["value"] for entry in component.get("properties", ())
             }
             source = properties.get("aquasecurity:trivy:SrcName", component["name"])
-            found[component["name"]] = {"version": component["version"], "source": source}
-    return found
+            packages[component["name"]] = {"version": component["version"], "source": source}
+    return packages

@@ -61,6 +61,8 @@ def _added(tree: WorkTree, source: str, path: Path, table: str) -> list[_Entry]:
     subject `CARRY_SUBJECT`. Those are not the branch's own, and are left out.
     """
     edits = [edit.id for edit in tree.log(f"{source}..HEAD", path) if edit.subject != CARRY_SUBJECT]
+    if not edits:
+        return []
 
     def readable(commit: str) -> list[_Entry]:
         with suppress(HotfixError):  # An earlier commit may have had an invalid file.
@@ -71,9 +73,7 @@ def _added(tree: WorkTree, source: str, path: Path, table: str) -> list[_Entry]:
     for commit in edits:
         before = readable(f"{commit}^")
         added += (entry for entry in readable(commit) if entry not in before)
-    return (
-        [entry for entry in _entries(tree, "HEAD", path, table) if entry in added] if edits else []
-    )
+    return [entry for entry in _entries(tree, "HEAD", path, table) if entry in added]
 
 
 def _entries(tree: WorkTree, commit: str, path: Path, table: str) -> list[_Entry]:

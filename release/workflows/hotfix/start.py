@@ -99,9 +99,8 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     require_supported_base(checkout.built, built_commit)
     _warn_about_newer(state, channel, version, log)
     release_channel = state.channel(release_channels[0])
-    restored = _restore_packages(
-        request, built_commit, release_channel.offer(version) if release_channel else None, log
-    )
+    offer = release_channel.offer(version) if release_channel else None
+    restored = _restore_packages(request, built_commit, offer, log)
     previous = tree.branch() or tree.head()
     branch, existing_tip = _branch(checkout, state, channel, version, commit)
     _switch(request, branch, existing_tip or commit, log)
@@ -115,9 +114,8 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
 
 def require_supported_base(tree: WorkTree, commit: str) -> None:
     """Raise HotfixError if a commit's release commands would ignore the published rules."""
-    if tree.has_path(commit, Path("release/cut")) and not tree.has_path(
-        commit, Path("release/rules")
-    ):
+    has_old_layout = tree.has_path(commit, Path("release/cut"))
+    if has_old_layout and not tree.has_path(commit, Path("release/rules")):
         raise HotfixError(
             "a release on the base of 2027-01-02 or an earlier one cannot get a hotfix",
             "update the base on your main branch, and cut the fix there",
@@ -131,7 +129,7 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
     channels are those that offer it. If none does, they are those that have withdrawn it.
     """
     names = recommended_first(state.channel_names())
-    channels = {name: found for name in names if (found := state.channel(name))}
+    channels = {name: listing for name in names if (listing := state.channel(name))}
     if isinstance(release, str):
         if release in channels and (current := channels[release].current):
             return current.version, [release]
@@ -142,11 +140,13 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
             "start it from stable",
             command=f"./strake hotfix stable --channel {release}",
         )
-    release_channels = [name for name, channel in channels.items() if channel.offer(release)] or [
-        name
-        for name, channel in channels.items()
-        if any(withdrawal.version == release for withdrawal in channel.withdrawn)
-    ]
+    release_channels = [name for name, channel in channels.items() if channel.offer(release)]
+    if not release_channels:
+        release_channels = [
+            name
+            for name, channel in channels.items()
+            if any(withdrawal.version == release for withdrawal in channel.withdrawn)
+        ]
     if not release_channels:
         raise HotfixError(
             f"no channel contains {release}", "list the releases", command="./strake channels"
@@ -203,7 +203,8 @@ def _commit(
             f"the repository does not name the commit of {version}, and neither does a tag {tag}",
             f"find the commit in git log, and give it that tag: git tag {tag} COMMIT",
         )
-    return checkout.product.merged_commit(own) if checkout.product else own, own
+    built = checkout.product.merged_commit(own) if checkout.product else own
+    return built, own
 
 
 def _version_file(checkout: Checkout, commit: str) -> VersionFile:
@@ -283,8 +284,8 @@ def _branch(
         if tree.is_ancestor(commit, tip):
             # Each cut commits its version, so the version file's history shows the branch's cuts.
             cuts = tree.log(f"{commit}..{tip}", checkout.version_path)
-            found = {_version_file(checkout, cut.id).version for cut in cuts} - {version}
-            if found.isdisjoint(published):
+            cut_versions = {_version_file(checkout, cut.id).version for cut in cuts} - {version}
+            if cut_versions.isdisjoint(published):
                 return name, tip
     raise AssertionError("the names do not end")
 

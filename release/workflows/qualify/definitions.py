@@ -73,15 +73,17 @@ def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
     new file is allowed, unless it is a program of one of the jobs, or the audit's settings.
     """
     tree = WorkTree(root)
-    own = brand.directory
+    brand_dir = brand.directory
     if not tree.resolve("HEAD"):
         return
-    named = {own / name for job in jobs if job.own for name in job.own.programs(own)}
-    named.add(own / audit_settings.FILE)
+    check_inputs = {
+        brand_dir / name for job in jobs if job.own for name in job.own.programs(brand_dir)
+    }
+    check_inputs.add(brand_dir / audit_settings.FILE)
     for name in tree.uncommitted():
         path = root / name
-        is_harmless = name.endswith(".md") or path.is_relative_to(own / "trust")
-        if path in named or (not is_harmless and tree.has_path("HEAD", Path(name))):
+        is_harmless = name.endswith(".md") or path.is_relative_to(brand_dir / "trust")
+        if path in check_inputs or (not is_harmless and tree.has_path("HEAD", Path(name))):
             raise QualifyError(
                 f"{name} has uncommitted changes, which could change what a check does",
                 "commit or undo them; a signed result names the commit of its check",
@@ -90,13 +92,13 @@ def require_committed(root: Path, brand: Brand, jobs: Sequence[Job]) -> None:
 
 def _with_inputs(job: Job, brand: Brand) -> Job:
     """Add the digest of the brand's programs or settings that decide what the check does."""
-    own = brand.directory
+    brand_dir = brand.directory
     parts = []
     if job.own:
-        parts = [files.sha256(own / name) for name in job.own.programs(own)]
+        parts = [files.sha256(brand_dir / name) for name in job.own.programs(brand_dir)]
     elif job.name == AUDIT:
-        threshold = audit_settings.load(own).threshold
+        threshold = audit_settings.load(brand_dir).threshold
         parts = [threshold.fail_on, threshold.severity]
-    return (
-        replace(job, inputs=hashlib.sha256(" ".join(parts).encode()).hexdigest()) if parts else job
-    )
+    if not parts:
+        return job
+    return replace(job, inputs=hashlib.sha256(" ".join(parts).encode()).hexdigest())

@@ -81,8 +81,9 @@ class Setting:
 
 def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     """Run a check, and leave its output and its evidence in `directory`."""
-    if lacks := next(filter(None, map(needs.missing, job.row.needs)), ""):
-        return Verdict(Outcome.SKIPPED, lacks)
+    for need in job.row.needs:
+        if why_missing := needs.missing(need):
+            return Verdict(Outcome.SKIPPED, why_missing)
     if job.row.release_check == "keys" and setting.subject is None:
         return Verdict(Outcome.NOT_APPLICABLE, "only a release has its keys checked")
     try:
@@ -114,12 +115,12 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
         status = _wait(process, 60 * job.limit_minutes, lambda: tick(_last_line(log)))
     excerpt = _last_line(log, prefer="error:")
     if status is None:
-        found = Verdict(Outcome.FAILED, f"it took more than {job.limit_minutes} min", excerpt)
+        by_exit = Verdict(Outcome.FAILED, f"it took more than {job.limit_minutes} min", excerpt)
     elif job.row.tests:
-        found = verdict.of_tests(status, sorted(reports.glob("*.xml")), excerpt)
+        by_exit = verdict.of_tests(status, sorted(reports.glob("*.xml")), excerpt)
     else:
-        found = verdict.of_status(status, excerpt)
-    return verdict.of_consoles(directory / EVIDENCE, job.row.expects) or found
+        by_exit = verdict.of_status(status, excerpt)
+    return verdict.of_consoles(directory / EVIDENCE, job.row.expects) or by_exit
 
 
 def _working_directory(job: Job, setting: Setting) -> Path:
@@ -241,9 +242,9 @@ def _script_problem(program: Path, error: OSError) -> str:
     return ""
 
 
-def _wait(process: subprocess.Popen[bytes], limit: float, tick: Callable[[], None]) -> int | None:
+def _wait(process: subprocess.Popen[bytes], limit_s: float, tick: Callable[[], None]) -> int | None:
     """Return the exit status, or None after `limit` seconds. No process of the group survives."""
-    deadline = time.monotonic() + limit
+    deadline = time.monotonic() + limit_s
     try:
         while time.monotonic() < deadline:
             with suppress(subprocess.TimeoutExpired):
@@ -280,4 +281,6 @@ def tail(log: Path) -> list[str]:
 def _last_line(log: Path, prefer: str = "") -> str:
     """Return the last line of a log, or the last one near its end that starts with `prefer`."""
     lines = tail(log)
-    return ([line for line in lines if line.startswith(prefer)] or lines or [""])[-1]
+    if preferred := [line for line in lines if line.startswith(prefer)]:
+        return preferred[-1]
+    return lines[-1] if lines else ""

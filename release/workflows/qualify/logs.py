@@ -13,8 +13,8 @@ _FAILURE = "failure.txt"
 
 def tries(directory: Path, check: str) -> list[Path]:
     """Return the directories of a check's tries, oldest first."""
-    found = (path for path in (directory / CHECKS / check).glob("*") if path.name.isdecimal())
-    return sorted(found, key=lambda path: int(path.name))
+    numbered = (path for path in (directory / CHECKS / check).glob("*") if path.name.isdecimal())
+    return sorted(numbered, key=lambda path: int(path.name))
 
 
 def next_try(directory: Path, check: str) -> Path:
@@ -23,15 +23,15 @@ def next_try(directory: Path, check: str) -> Path:
     return directory / CHECKS / check / str(last + 1)
 
 
-def mark_failed(one: Path, cause: str) -> None:
+def mark_failed(try_dir: Path, cause: str) -> None:
     """Record in a try's directory that it has failed, and why."""
-    one.mkdir(parents=True, exist_ok=True)
-    files.write(one / _FAILURE, f"{cause}\n".encode(errors="replace"))
+    try_dir.mkdir(parents=True, exist_ok=True)
+    files.write(try_dir / _FAILURE, f"{cause}\n".encode(errors="replace"))
 
 
 def failed_tries(directory: Path, check: str) -> list[Path]:
     """Return the directories of a check's failed tries, oldest first."""
-    return [one for one in tries(directory, check) if (one / _FAILURE).is_file()]
+    return [try_dir for try_dir in tries(directory, check) if (try_dir / _FAILURE).is_file()]
 
 
 def copy(source: Path, directory: Path, checks: Iterable[str]) -> None:
@@ -39,16 +39,17 @@ def copy(source: Path, directory: Path, checks: Iterable[str]) -> None:
     source = source.resolve()
     directory = directory.resolve()
     for check in checks:
-        for one in tries(source, check):
-            contents = _contents(one)
+        for try_dir in tries(source, check):
+            contents = _contents(try_dir)
             if contents and contents not in map(_contents, tries(directory, check)):
-                _copy_try(one, contents, next_try(directory, check))
+                _copy_try(try_dir, contents, next_try(directory, check))
 
 
-def _contents(one: Path) -> dict[Path, str]:
+def _contents(try_dir: Path) -> dict[Path, str]:
+    """Return the SHA-256 of each of a try's files, by relative path."""
     # A symbolic link from another host could put one of this host's keys into the report.
-    regular = (path for path in one.rglob("*") if path.is_file() and path.resolve() == path)
-    return {path.relative_to(one): files.sha256(path) for path in regular}
+    regular = (path for path in try_dir.rglob("*") if path.is_file() and path.resolve() == path)
+    return {path.relative_to(try_dir): files.sha256(path) for path in regular}
 
 
 def _copy_try(source: Path, names: Iterable[Path], target: Path) -> None:

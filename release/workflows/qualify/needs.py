@@ -25,7 +25,8 @@ def _root() -> str:
 
 
 def _released_samples() -> str:
-    if Path(os.environ.get(RELEASED_SAMPLES) or os.devnull).is_dir():
+    directory = os.environ.get(RELEASED_SAMPLES)
+    if directory and Path(directory).is_dir():
         return ""
     return f"{RELEASED_SAMPLES} does not name the directory with the samples of released versions"
 

@@ -50,8 +50,8 @@ class Job:
         if self.published:
             return self.published
         words = self.own.command if self.own else self.row.command
-        is_flag = not self.own and "--previous" in words
-        is_upgrade = is_flag or any("{previous}" in word for word in words)
+        has_previous_flag = not self.own and "--previous" in words
+        is_upgrade = has_previous_flag or any("{previous}" in word for word in words)
         command = hashlib.sha256("\0".join(words).encode()).hexdigest() if self.own else ""
         max_age_days = (self.own or self.row).max_age_days
         return Requirement(self.name, is_upgrade, command, self.inputs, max_age_days)
@@ -99,7 +99,8 @@ def required(policy: QualificationPolicy, channel: str) -> tuple[Job, ...]:
 def named(policy: QualificationPolicy, names: Iterable[str]) -> tuple[Job, ...]:
     """Return checks by name, whether or not a channel requires them. Raises QualifyError."""
     jobs = {job.name: job for job in (*map(Job, table.load()), *map(_own_job, policy.own))}
-    for name in (wanted := dict.fromkeys(names)):
+    wanted = dict.fromkeys(names)
+    for name in wanted:
         if name not in jobs:
             raise _unknown(name, jobs)
     return tuple(jobs[name] for name in wanted)

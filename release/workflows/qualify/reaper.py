@@ -49,9 +49,11 @@ def _main(group: int, marker: bytes) -> None:
             os.killpg(group, signal.SIGTERM)
             for _ in range(round(GRACE_S / _POLL_S)):
                 time.sleep(_POLL_S)
-                os.killpg(group, 0)
+                os.killpg(group, 0)  # Raises ProcessLookupError once the group has ended.
         os.killpg(group, signal.SIGKILL)
-    for pid in _marked(marker) if marker else ():
+    if not marker:
+        return
+    for pid in _marked(marker):
         with suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 

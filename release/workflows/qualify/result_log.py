@@ -95,9 +95,13 @@ class SignedResultLog(ResultLog):
         """The number of results that the repository lacks."""
         return len(self.bundles.keys() - self._published)
 
-    def include(self, found: Iterable[tuple[str, bytes]]) -> None:
+    def include(self, named_files: Iterable[tuple[str, bytes]]) -> None:
         """Count the valid results among files that the repository's index may not list."""
-        new = (item for item in found if hashlib.sha256(item[1]).hexdigest() not in self.bundles)
+        new = (
+            (name, data)
+            for name, data in named_files
+            if hashlib.sha256(data).hexdigest() not in self.bundles
+        )
         evidence = weigh(self.release, new, self._qualifiers)
         self._results.update(evidence.results)
         self.bundles.update(evidence.bundles)
@@ -125,20 +129,20 @@ class SignedResultLog(ResultLog):
             QualifyError: a directory has no results, and is not that of a run.
             SigningError: a result does not count.
         """
-        found: list[Path] = []
+        result_files: list[Path] = []
         for path in paths:
             folder = path / FOLDER if (path / FOLDER).is_dir() else path
             listed = sorted(folder.glob(f"*{SUFFIX}")) if path.is_dir() else [path]
             if not listed and not (path / JUNIT).is_file():  # A run may have had nothing to do.
                 raise QualifyError(f"{path} has no signed results", "pass a run's directory")
-            found += listed
-        for path in found:
+            result_files += listed
+        for path in result_files:
             if not path.is_file() or path.stat().st_size > MAX_STATEMENT_SIZE:
                 raise QualifyError(
                     f"{path} is not a test result, which is a file of at most 1 MiB",
                     "pass a run's directory",
                 )
-        contents = {str(path): path.read_bytes() for path in found}
+        contents = {str(path): path.read_bytes() for path in result_files}
         # `read` raises for a result that does not count, so check all before any is stored.
         for where, data in contents.items():
             read(self.release, data, where, self._qualifiers)

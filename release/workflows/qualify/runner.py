@@ -37,6 +37,7 @@ Prepare = Callable[[Path, Sequence[Job]], AbstractContextManager[Setting]]
 """Lays out the subject in a directory, for the checks that are about to run."""
 
 _SUBJECTS = f"subject-{'?' * 12}"
+"""A glob for the directories with the files under test."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +79,9 @@ class Run:
 
     def pending(self, jobs: Sequence[Job], retry: bool) -> list[Job]:
         """Return the checks that still have to run. One that failed does only with `retry`."""
-        states = {Status.MISSING, Status.SKIPPED, *([Status.FAILED] if retry else [])}
+        states = {Status.MISSING, Status.SKIPPED}
+        if retry:
+            states.add(Status.FAILED)
         if self.again:
             states.update(status for status in Status if status.is_met)
         return [job for job in jobs if self.finding(job).status in states]
@@ -140,8 +143,9 @@ class Run:
                 self._run(job, setting, f"[{number}/{len(pending)}] {job.name}")
                 self.write_reports()
                 if changed := before - setting.file_states():
-                    problem = f"the check {job.name} has changed {min(changed)[0].name}"
-                    if not all(path.is_relative_to(subject) for path, _, _ in changed):
+                    paths = sorted(path for path, _, _ in changed)
+                    problem = f"the check {job.name} has changed {paths[0].name}"
+                    if not all(path.is_relative_to(subject) for path in paths):
                         hint = "let it work on a copy, because a cut publishes these files"
                         raise QualifyError(problem, hint)
                     progress.log(f"{problem}, so later checks get new copies")
@@ -153,24 +157,24 @@ class Run:
         started = time.monotonic()
         directory = logs.next_try(self.directory, job.name)
         if job.requirement.upgrade and not self.previous:
-            found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
+            verdict = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
             if not self.is_brief:
                 progress.log(f"{label}: {job.row.summary}")
             with progress.running(label) as tick:
-                found = execute(job, setting, directory, tick)
+                verdict = execute(job, setting, directory, tick)
         seconds = time.monotonic() - started
-        if found.outcome is Outcome.PASSED:
+        if verdict.outcome is Outcome.PASSED:
             shutil.rmtree(directory / EVIDENCE, ignore_errors=True)
-        result = self._add(job, found, round(seconds))
+        result = self._add(job, verdict, round(seconds))
         cause = f": {result.detail}" if result.detail else ""
         progress.log(
             f"{label}: {Status(result.outcome).words}{cause} ({format_age(seconds, prose=True)})"
         )
-        if found.excerpt:
-            progress.log(f"  {found.excerpt}")
-        if found.outcome is Outcome.FAILED:
-            logs.mark_failed(directory, found.detail)
+        if verdict.excerpt:
+            progress.log(f"  {verdict.excerpt}")
+        if verdict.outcome is Outcome.FAILED:
+            logs.mark_failed(directory, verdict.detail)
             progress.log(f"  its output, consoles and journals are in {directory}")
 
     def _start_of(self, job: Job) -> str:
@@ -179,34 +183,39 @@ class Run:
             return self.previous or self.result_log.release
         return self.previous if job.requirement.upgrade else ""
 
-    def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
+    def _add(self, job: Job, verdict: Verdict, seconds: int) -> Result:
         """Log and return a check's result. A pass after earlier failures counts as a retry."""
         earlier = relevant(job.requirement, self.result_log.results, self.previous)
-        failures = {key: each for key, each in earlier.items() if each.outcome is Outcome.FAILED}
+        failures = {digest: run for digest, run in earlier.items() if run.outcome is Outcome.FAILED}
         result = Result(
             check=job.name,
-            outcome=found.outcome,
+            outcome=verdict.outcome,
             release=self.result_log.release,
             finished=self.clock(),
             seconds=seconds,
-            detail=found.detail,
+            detail=verdict.detail,
             previous=self._start_of(job),
             environment=self.environment,
             command=job.requirement.command,
             inputs=job.requirement.inputs,
         )
-        if failures and found.outcome in (Outcome.PASSED, Outcome.RETRIED):
+        if failures and verdict.outcome in (Outcome.PASSED, Outcome.RETRIED):
             times = "once" if len(failures) == 1 else f"{len(failures)} times"
             detail = f"it had failed {times}: {list(failures.values())[-1].detail}"
             result = replace(result, outcome=Outcome.RETRIED, detail=detail, retries=(*failures,))
-        said = {(result.outcome, result.detail) for result in earlier.values()}
-        if result.outcome is not Outcome.SKIPPED or (result.outcome, result.detail) not in said:
+        logged_skips = {run.detail for run in earlier.values() if run.outcome is Outcome.SKIPPED}
+        is_repeated_skip = result.outcome is Outcome.SKIPPED and result.detail in logged_skips
+        if not is_repeated_skip:
             self.result_log.add(result)  # A timer would otherwise add the same skip every day.
         return result
 
     def _output_of_failure(self, job: Job) -> str:
-        last = (one / LOG for one in logs.failed_tries(self.directory, job.name)[-1:])
-        return "\n".join(line for log in last if log.is_file() for line in tail(log))
+        """Return the end of the output of the check's last failed try, if there is one."""
+        failed = logs.failed_tries(self.directory, job.name)
+        if not failed:
+            return ""
+        log = failed[-1] / LOG
+        return "\n".join(tail(log)) if log.is_file() else ""
 
     def write_reports(self) -> None:
         """Write the reports of the current results."""

@@ -97,7 +97,7 @@ def of_staged(
 ) -> tuple[Run, SignedResultLog, Prepare]:
     """Set up the run for the staged files of a cut. `session` is None before the first release."""
     head = WorkTree(request.root).head
-    return _of_release(request, manifest, session, lambda _: directory, head, "")
+    return _of_release(request, manifest, session, lambda _: directory, head, location="")
 
 
 def of_work_tree(
@@ -118,7 +118,9 @@ def of_work_tree(
         # A check of tests/checks.toml builds the image that it needs, but only the default brand's.
         # To test another brand's image, or for a brand's own check, the files are built here first.
         is_default = request.brand.directory.name == DEFAULT_BRAND
-        if any(job.own or not (is_default or job.tests_source) for job in pending):
+        has_own_check = any(job.own for job in pending)
+        tests_other_brands_image = not is_default and any(not job.tests_source for job in pending)
+        if has_own_check or tests_other_brands_image:
             manifest = subjects.stage_work_tree(root, request.brand, subject / "release", build)
             fields = subjects.describe(subject, subject / "release", manifest, request.channel)
             yield request.setting(lambda: root, subject, fields)

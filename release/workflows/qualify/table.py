@@ -161,15 +161,15 @@ def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Che
     A unit test affects only a check that names it. A file in no area affects every check.
     """
     checks = tuple(checks)
-    found: set[str] = set()
+    names: set[str] = set()
     for path in changed_paths:
         if path.endswith("_test.py"):
-            found.update(check.name for check in checks if _runs_test(check, path))
+            names.update(check.name for check in checks if _runs_test(check, path))
         elif has_area(path):
-            found.update(check.name for check in checks if _matches(path, check.paths))
+            names.update(check.name for check in checks if _matches(path, check.paths))
         else:
             return checks
-    return tuple(check for check in checks if check.name in found)
+    return tuple(check for check in checks if check.name in names)
 
 
 def has_area(path: str) -> bool:
@@ -184,11 +184,11 @@ def _known_paths() -> frozenset[str]:
 
 
 def _runs_test(check: Check, path: str) -> bool:
+    if path in check.tests:
+        return True
     if not path.startswith("services/"):  # Only the services' unit tests are part of other checks.
-        return path in check.tests
-    return path in check.tests or (
-        check.source and bool(check.tests) and _matches(path, check.paths)
-    )
+        return False
+    return check.source and bool(check.tests) and _matches(path, check.paths)
 
 
 def _matches(path: str, patterns: Iterable[str]) -> bool:

@@ -53,7 +53,9 @@ def of_tests(status: int, reports: Iterable[Path], excerpt: str) -> Verdict:
         cases = [case for path in reports for case in ET.parse(path).iter("testcase")]
     except ET.ParseError:
         return Verdict(Outcome.FAILED, "its JUnit XML is malformed", excerpt)
-    failed = [c for c in cases if c.find("failure") is not None or c.find("error") is not None]
+    failed = [
+        case for case in cases if case.find("failure") is not None or case.find("error") is not None
+    ]
     if failed:
         return Verdict(Outcome.FAILED, _names(failed), excerpt)
     if status != 0:
@@ -70,7 +72,7 @@ def of_tests(status: int, reports: Iterable[Path], excerpt: str) -> Verdict:
 
 def of_consoles(evidence: Path, expected: Collection[str]) -> Verdict | None:
     """Return a failure if a console or journal shows a panic or denial that is not `expected`."""
-    symptoms = [each for kind, each in _SYMPTOMS.items() if kind not in expected]
+    symptoms = [symptom for kind, symptom in _SYMPTOMS.items() if kind not in expected]
     for path in sorted((*evidence.rglob("*.console"), *evidence.rglob("*.journal"))):
         with path.open(encoding="utf-8", errors="replace") as console:
             for line in console:
