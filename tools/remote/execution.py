@@ -28,6 +28,7 @@ RECONNECTS = 8
 RUNNING = "running on the worker"
 RETRYING = "starting the step again"
 
+_MIB = 1 << 20
 _STABLE_S = 30.0
 """A connection that lasted this long resets the count of interruptions."""
 _INTERRUPTED = (
@@ -110,7 +111,8 @@ class Execution:
                     return self._finish(response, directory)
             except grpc.RpcError as error:
                 self._handle(error.code(), error.details() or "")
-            interruptions = 1 if time.monotonic() - started > _STABLE_S else interruptions + 1
+            was_stable = time.monotonic() - started > _STABLE_S
+            interruptions = 1 if was_stable else interruptions + 1
             timeout = self._client.endpoint.timeout
             self._report(f"lost the connection to the worker; waiting up to {timeout:g} s")
             time.sleep(0.2 * interruptions)
@@ -195,22 +197,22 @@ class Execution:
     def _failure(self, response: pb.ExecuteResponse) -> Exception:
         """Return the error for a status in a response. It is about the step, not the connection."""
         code = _CODES.get(response.status.code, StatusCode.UNKNOWN)
-        said = response.status.message or code.name
+        details = response.status.message or code.name
         if code in _LOST:
-            return _Retry(f"the worker has lost the step ({said})")
+            return _Retry(f"the worker has lost the step ({details})")
         if code in _INTERRUPTED:
-            return _Retry(f"the worker failed ({said})")
+            return _Retry(f"the worker failed ({details})")
         with suppress(grpc.RpcError, RemoteError):  # A server may return the output so far.
             self._output.finish(
                 response.result.stdout_raw or self._read(response.result.stdout_digest)
             )
         if code == StatusCode.DEADLINE_EXCEEDED:
             return RemoteError(
-                f"the step timed out on {self._url}: {said}",
+                f"the step timed out on {self._url}: {details}",
                 "allow more time with an option such as --remote-step-timeout 12h",
             )
         return RemoteError(
-            f"{self._url} did not run the step: {code.name}: {said}",
+            f"{self._url} did not run the step: {code.name}: {details}",
             "check --remote-platform and --remote-step-timeout, and see the server's log",
         )
 
@@ -252,8 +254,9 @@ class _Output:
                 for response in stream:
                     self._feed(response.data)
 
-        self._reader = (stream.cancel, threading.Thread(target=read, daemon=True))
-        self._reader[1].start()
+        thread = threading.Thread(target=read, daemon=True)
+        self._reader = (stream.cancel, thread)
+        thread.start()
 
     def stop(self) -> None:
         """Stop reading the stream."""
@@ -290,6 +293,7 @@ class _Meter:
         """Count transferred bytes."""
         self._done += size
         now = time.monotonic()
-        if self._total >> 20 and (self._done == self._total or now - self._reported >= 1.0):
+        is_due = self._done == self._total or now - self._reported >= 1.0
+        if self._total >= _MIB and is_due:
             self._reported = now
-            self._report(f"{self._verb} {self._done >> 20} of {mebibytes(self._total)}")
+            self._report(f"{self._verb} {self._done // _MIB} of {mebibytes(self._total)}")

@@ -41,16 +41,25 @@ class Variation:
 
 
 VARIATIONS = (
-    Variation("first", "a", 0o022, "UTC", "C.UTF-8", "", None, 0),
     Variation(
-        "second",
-        "another/much-longer/path-to-the-tree",
-        0o077,
-        "Pacific/Kiritimati",
-        "tr_TR.UTF-8",
-        "elsewhere.example",
-        4321,
-        1,
+        name="first",
+        directory="a",
+        umask=0o022,
+        timezone="UTC",
+        locale="C.UTF-8",
+        hostname="",
+        uid=None,
+        cpus=0,
+    ),
+    Variation(
+        name="second",
+        directory="another/much-longer/path-to-the-tree",
+        umask=0o077,
+        timezone="Pacific/Kiritimati",
+        locale="tr_TR.UTF-8",
+        hostname="elsewhere.example",
+        uid=4321,
+        cpus=1,
     ),
 )
 """The two builds of `./strake reproduce`."""

@@ -178,14 +178,14 @@ def bind_tree(tree: str, new: str, generated: dict[str, str], taken: set[str]) -
         elif name == "etc":
             os.makedirs(target, exist_ok=True)
             for entry in sorted(os.listdir(source)):
-                inner = os.path.join(source, entry)
-                outer = os.path.join(target, entry)
-                if os.path.islink(inner):
-                    os.symlink(os.readlink(inner), outer)
+                entry_source = os.path.join(source, entry)
+                entry_target = os.path.join(target, entry)
+                if os.path.islink(entry_source):
+                    os.symlink(os.readlink(entry_source), entry_target)
                 elif "/etc/" + entry not in generated:
-                    bind(inner, outer, False)
+                    bind(entry_source, entry_target, writable=False)
         elif name not in ("proc", "dev", "tmp", "sys", "run") and name not in taken:
-            bind(source, target, False)
+            bind(source, target, writable=False)
     for path, text in generated.items():
         target = new + path
         if os.path.lexists(target):
@@ -199,13 +199,13 @@ def make_dev(new: str, devices: list[str], terminal: bool) -> None:
     os.mkdir(dev)
     mount("tmpfs", dev, "tmpfs", MS_NOSUID | MS_NOEXEC, "mode=755")
     for path in ("/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", *devices):
-        bind(path, new + path, True, device=True)
+        bind(path, new + path, writable=True, device=True)
     for name, to in (("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")):
         os.symlink("/proc/self/fd" + to, os.path.join(dev, name))
     os.mkdir(os.path.join(dev, "shm"))
     mount("tmpfs", os.path.join(dev, "shm"), "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777")
     if terminal and os.path.exists("/dev/tty"):
-        bind("/dev/tty", os.path.join(dev, "tty"), True, device=True)
+        bind("/dev/tty", os.path.join(dev, "tty"), writable=True, device=True)
 
 
 def pivot_root(new: str) -> None:
@@ -225,6 +225,7 @@ def build_root(config: Config) -> None:
     mount("none", "/", None, MS_REC | MS_PRIVATE)
     new = "/tmp"  # any directory works: the mount is private, and moves to / at the pivot
     binds = [(os.path.realpath(source), target, rw) for source, target, rw in config["binds"]]
+    # Open the sources first, because the mount on /tmp may hide their paths.
     handles = [os.open(source, os.O_PATH | os.O_CLOEXEC) for source, _, _ in binds]
     tree = os.open(config["root"], os.O_PATH | os.O_CLOEXEC)
     mount("tmpfs", new, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
@@ -276,7 +277,8 @@ def drop_capabilities() -> None:
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION_3, 0)
     sets = (ctypes.c_uint32 * 6)()  # effective, permitted and inheritable, for each half
     check(libc.capget(header, sets), "read the capabilities")
-    sets[2] = sets[5] = 0
+    for inheritable in (2, 5):
+        sets[inheritable] = 0
     check(libc.capset(header, sets), "drop the inheritable capabilities")
 
 
@@ -292,6 +294,7 @@ def execute(config: Config) -> NoReturn:
 
 
 def exit_code(status: int) -> int:
+    """Return the exit code in a wait status, or 128+N for a process that signal N killed."""
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 

@@ -8,6 +8,7 @@ import dataclasses
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from services.lib.proc import ProgramTimeout
@@ -180,6 +181,8 @@ def _collect_measurements(
         raise VmError(str(error)) from error
     start = probe.kernel_start(machine.probe.lines, guest)
     notify(f"{guest.state}, {len(guest.failed_units)} failed units")
+    reset_count = resets(machine.monitor.events())
+    expected_resets = 1 if ENCRYPTING in machine.console.text else 0
     return dataclasses.replace(
         report,
         version=guest.version,
@@ -191,7 +194,7 @@ def _collect_measurements(
         memory_available=round(guest.memory_available / 1024, 1),
         state=guest.state,
         failed_units=guest.failed_units,
-        resets=max(0, resets(machine.monitor.events()) - (ENCRYPTING in machine.console.text)),
+        resets=max(0, reset_count - expected_resets),
     )
 
 
@@ -215,9 +218,8 @@ def _check_ssh(
 def resets(events: Sequence[Event]) -> int:
     """Count the resets that the guest initiated. QEMU may report one reset twice in a row."""
     times = [event.at for event in events if event.name == "RESET" and event.data.get("guest")]
-    return sum(
-        at - before > _SAME_RESET_S for before, at in zip([-1e9, *times], times, strict=False)
-    )
+    repeats = sum(later - earlier <= _SAME_RESET_S for earlier, later in pairwise(times))
+    return len(times) - repeats
 
 
 def _with_problems(report: BootReport) -> BootReport:

@@ -19,7 +19,8 @@ def new_console(name: str) -> Path | None:
     directory = Path(given).absolute()
     directory.mkdir(parents=True, exist_ok=True)
     for number in itertools.count(1):
-        path = directory / f"{name if number == 1 else f'{name}-{number}'}.console"
+        stem = name if number == 1 else f"{name}-{number}"
+        path = directory / f"{stem}.console"
         try:
             path.touch(exist_ok=False)
         except FileExistsError:

@@ -15,6 +15,8 @@ _SECURE_CODE = "usr/share/OVMF/OVMF_CODE_4M.secboot.fd"
 _VARIABLES = "usr/share/OVMF/OVMF_VARS_4M.fd"
 _FACTORY_VARIABLES = "usr/share/OVMF/OVMF_VARS_4M.ms.fd"
 _STORE = ".fd"
+_DER_START = b"\x30\x82"
+"""A SEQUENCE whose length takes two bytes."""
 _BETWEEN_CERTIFICATES = re.compile(r"(?<=-----)\s+(?=-----BEGIN)")
 
 
@@ -65,7 +67,7 @@ def read_certificates(certificate: Path) -> list[bytes]:
     """
     try:
         data = certificate.read_bytes()
-        if data.startswith(b"\x30\x82"):
+        if data.startswith(_DER_START):
             return [data]
         blocks = _BETWEEN_CERTIFICATES.split(data.decode("ascii").strip())
         return [ssl.PEM_cert_to_DER_cert(block) for block in blocks]

@@ -30,6 +30,21 @@ _ESCAPE = 0x17
 _END = b"\x7f\xff\x04\x00"
 _NEXT = b"\x7f\x01\x04\x00"
 
+# The type and subtype of each kind of node in a device path.
+_PCI_NODE = (1, 1)
+_ACPI_NODE = (2, 1)
+_VENDOR_NODE = (3, 10)
+_UART_NODE = (3, 14)
+_USB_CLASS_NODE = (3, 15)
+_FIRMWARE_FILE_NODE = (4, 6)
+_FIRMWARE_VOLUME_NODE = (4, 7)
+
+# The vendor "PNP" in its compressed form, and its product IDs.
+_PNP = 0x41D0
+_PS2_KEYBOARD = 0x0303
+_SERIAL_PORT = 0x0501
+_PCI_ROOT = 0x0A03
+
 
 def first_boot_variables() -> tuple[Variable, ...]:
     """Return the variables for a machine with one disk and two serial ports, in OVMF's order."""
@@ -67,7 +82,10 @@ def _option(attributes: int, name: str, path: bytes, optional: bytes = b"") -> b
 
 def _key(option: bytes, scan_code: int) -> bytes:
     """Encode an EFI_KEY_OPTION for a hotkey that boots Boot0000."""
-    return struct.pack("<IIHHH", 1 << 30, zlib.crc32(option), 0, scan_code, 0)
+    one_key = 1 << 30  # The top two bits hold the number of keys.
+    boot_number = 0
+    no_character = 0
+    return struct.pack("<IIHHH", one_key, zlib.crc32(option), boot_number, scan_code, no_character)
 
 
 def _paths(*instances: bytes) -> bytes:
@@ -81,15 +99,15 @@ def _node(kind: int, subtype: int, data: bytes) -> bytes:
 
 def _acpi(product: int, unit: int) -> bytes:
     """Encode the node ACPI(PNPxxxx, unit), where `product` is the four hex digits."""
-    return _node(2, 1, struct.pack("<HHI", 0x41D0, product, unit))
+    return _node(*_ACPI_NODE, struct.pack("<HHI", _PNP, product, unit))
 
 
 def _root() -> bytes:
-    return _acpi(0x0A03, 0)
+    return _acpi(_PCI_ROOT, 0)
 
 
 def _pci(device: int, function: int) -> bytes:
-    return _node(1, 1, bytes((function, device)))
+    return _node(*_PCI_NODE, bytes((function, device)))
 
 
 def _bridge() -> bytes:
@@ -98,20 +116,21 @@ def _bridge() -> bytes:
 
 
 def _keyboard() -> bytes:
-    return _bridge() + _acpi(0x0303, 0)
+    return _bridge() + _acpi(_PS2_KEYBOARD, 0)
 
 
 def _serial(unit: int) -> bytes:
     """Encode the path of a serial terminal at 115200 baud, 8N1."""
-    line = _node(3, 14, struct.pack("<IQBBB", 0, 115200, 8, 1, 1))
-    return _bridge() + _acpi(0x0501, unit) + line + _node(3, 10, _TERMINAL.bytes_le)
+    line = _node(*_UART_NODE, struct.pack("<IQBBB", 0, 115200, 8, 1, 1))
+    return _bridge() + _acpi(_SERIAL_PORT, unit) + line + _node(*_VENDOR_NODE, _TERMINAL.bytes_le)
 
 
 def _usb_keyboard() -> bytes:
     """Encode a USB class node that matches any keyboard: class 3, subclass 1, protocol 1."""
-    return _node(3, 15, struct.pack("<HHBBB", 0xFFFF, 0xFFFF, 3, 1, 1))
+    return _node(*_USB_CLASS_NODE, struct.pack("<HHBBB", 0xFFFF, 0xFFFF, 3, 1, 1))
 
 
 def _application(name: uuid.UUID) -> bytes:
     """Encode the path of an application that is built into the firmware."""
-    return _node(4, 7, _APPLICATIONS.bytes_le) + _node(4, 6, name.bytes_le)
+    volume = _node(*_FIRMWARE_VOLUME_NODE, _APPLICATIONS.bytes_le)
+    return volume + _node(*_FIRMWARE_FILE_NODE, name.bytes_le)

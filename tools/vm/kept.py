@@ -26,6 +26,7 @@ from tools.vm.state import IMAGES
 
 _ESP = "ESP"
 _LAST_SLOT = "ROOT-B"
+_BOOT_CODE_BYTES = 446
 
 
 def path(directory: Path, raw: Path) -> Path:
@@ -67,35 +68,40 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
     Raises:
         VmError: a disk cannot be read or written.
     """
-    size = json.loads(programs.run("qemu-img", "info", "--output=json", old).text)["virtual-size"]
+    old_size = json.loads(programs.run("qemu-img", "info", "--output=json", old).text)[
+        "virtual-size"
+    ]
     with tempfile.TemporaryDirectory(dir=target.parent, prefix="moving-") as scratch:
         work = Path(scratch)
         draft = Path(scratch, "disk.qcow2")
         _export(programs, old, 0, MIB, work / "start")
         try:
-            before = gpt.decode((work / "start").read_bytes(), size // gpt.SECTOR)
+            old_table = gpt.decode((work / "start").read_bytes(), old_size // gpt.SECTOR)
             with raw.open("rb") as image:
                 start = image.read(MIB)
-            new = gpt.decode(start, raw.stat().st_size // gpt.SECTOR)
-            table, source, offset = merged(before, new)
+            new_table = gpt.decode(start, raw.stat().st_size // gpt.SECTOR)
+            table, old_data_at, new_data_at = merged(old_table, new_table)
         except (gpt.GptError, LookupError) as error:
             hint = "boot without --keep for a new disk"
             raise VmError(f"cannot keep the data of {old}: {error}", hint) from error
         # Copy the data partitions behind the new image's slots, and write the merged table.
         overlay(raw, draft, programs, table.sectors * gpt.SECTOR)
-        _copy(programs, _window(old, source, size - source), _window(draft, offset, size - source))
+        data_size = old_size - old_data_at
+        _copy(
+            programs, _window(old, old_data_at, data_size), _window(draft, new_data_at, data_size)
+        )
         head, tail = gpt.encode(table)
-        # The first 446 bytes of a disk are the boot code for a BIOS. Keep those of the new image.
+        # Keep the new image's boot code for a BIOS.
         for at, data in (
-            (0, start[:446] + head[446:]),
+            (0, start[:_BOOT_CODE_BYTES] + head[_BOOT_CODE_BYTES:]),
             (table.sectors * gpt.SECTOR - len(tail), tail),
         ):
             (work / "part").write_bytes(data)
             _import(programs, work / "part", draft, at)
         # Keep the old ESP, but with the new image's boot files.
-        esp = _labelled(before, _ESP)
-        new_esp = _labelled(new, _ESP)
-        _export(programs, old, esp.offset, esp.bytes, work / "esp")
+        old_esp = _labelled(old_table, _ESP)
+        new_esp = _labelled(new_table, _ESP)
+        _export(programs, old, old_esp.offset, old_esp.bytes, work / "esp")
         _replace_boot_files(programs, work / "esp", f"{raw}@@{new_esp.offset}", work / "files")
         _import(programs, work / "esp", draft, new_esp.offset)
         draft.replace(target)
@@ -111,17 +117,18 @@ def merged(old: gpt.Table, new: gpt.Table) -> tuple[gpt.Table, int, int]:
     """
     if _labelled(old, _ESP).bytes != _labelled(new, _ESP).bytes:
         raise LookupError("the size of the ESP has changed")
-    source, offset = (_labelled(table, _LAST_SLOT).last + 1 for table in (old, new))
-    shift = offset - source
-    system = [part for part in new.partitions if part.last < offset]
+    old_data_sector = _labelled(old, _LAST_SLOT).last + 1
+    new_data_sector = _labelled(new, _LAST_SLOT).last + 1
+    shift = new_data_sector - old_data_sector
+    system = [part for part in new.partitions if part.last < new_data_sector]
     data = [
         replace(part, first=part.first + shift, last=part.last + shift)
         for part in old.partitions
-        if part.first >= source
+        if part.first >= old_data_sector
     ]
     sectors = max(new.sectors, old.sectors + shift)
     table = replace(new, sectors=sectors, partitions=(*system, *data))
-    return table, source * gpt.SECTOR, offset * gpt.SECTOR
+    return table, old_data_sector * gpt.SECTOR, new_data_sector * gpt.SECTOR
 
 
 def _labelled(table: gpt.Table, label: str) -> gpt.Partition:

@@ -194,8 +194,10 @@ def _spec(
     key: Path,
 ) -> VmSpec:
     boot: Uefi | Bios | DirectBoot
-    if options.direct or options.bios:
-        boot = image.direct() if options.direct else Bios()
+    if options.direct:
+        boot = image.direct()
+    elif options.bios:
+        boot = Bios()
     elif image.architecture == architectures.ARM64:
         boot = arm64.uefi(programs, directory, options.secure_boot)
     else:

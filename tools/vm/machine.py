@@ -41,6 +41,7 @@ os.getppid() == int(sys.argv[1]) or sys.exit(1)
 os.execv(sys.argv[2], sys.argv[2:])
 """
 _FORWARD = re.compile(r"TCP\[HOST_FORWARD\]\s+\d+\s+\S+\s+(\d+)\s+\S+\s+(\d+)")
+"""Finds the two ports in a line like `TCP[HOST_FORWARD] 12 127.0.0.1 40022 10.0.2.15 22`."""
 
 
 def dying_with_parent(argv: Sequence[str]) -> list[str]:
@@ -212,9 +213,10 @@ class VirtualMachine:
             self._ssh_master = None
 
     def _start(self, stack: ExitStack) -> None:
-        pairs = [socket.socketpair() for _ in range(3)]
-        ours = [pair[0] for pair in pairs]
-        theirs = [pair[1] for pair in pairs]
+        console_socket, qemu_console = socket.socketpair()
+        monitor_socket, qemu_monitor = socket.socketpair()
+        probe_socket, qemu_probe = socket.socketpair()
+        theirs = (qemu_console, qemu_monitor, qemu_probe)
         for end in theirs:
             stack.callback(end.close)
         fds = QemuFds(*(end.fileno() for end in theirs))
@@ -234,11 +236,11 @@ class VirtualMachine:
             end.close()
         self.log.unlink(missing_ok=True)
         copy = evidence.new_console(self.spec.name)
-        self.console = Serial(ours[0], self._power_on, self.log, self._tap, copy)
+        self.console = Serial(console_socket, self._power_on, self.log, self._tap, copy)
         stack.callback(self.console.close)
-        self.probe = Serial(ours[2], self._power_on)
+        self.probe = Serial(probe_socket, self._power_on)
         stack.callback(self.probe.close)
-        self.monitor = Qmp(ours[1])
+        self.monitor = Qmp(monitor_socket)
         stack.callback(self.monitor.close)
         stack.callback(self._kill)
         self._handshake()

@@ -122,7 +122,8 @@ def parse(text: str) -> GuestReport:
     body = re.search(f"{BEGIN}\n(.*?)\n?{END}", text, re.DOTALL)
     if body is None:
         raise ValueError("the guest's report is incomplete")
-    pairs = [line.partition("=")[::2] for line in body.group(1).splitlines() if "=" in line]
+    assignments = (line.partition("=") for line in body.group(1).splitlines() if "=" in line)
+    pairs = [(key, value) for key, _, value in assignments]
     values: Mapping[str, str] = dict(pairs)
     try:
         return GuestReport(

@@ -34,7 +34,10 @@ _ADDED = 0x3F
 _FORMATTED = 0x5A
 _HEALTHY = 0xFE
 NV_BS = 0x01 | 0x02  # non-volatile, boot services
-_TIME_AUTHENTICATED = NV_BS | 0x04 | 0x20  # … and run-time, time-based authenticated writes
+_RUN_TIME = 0x04
+_TIME_BASED_WRITES = 0x20
+_TIME_AUTHENTICATED = NV_BS | _RUN_TIME | _TIME_BASED_WRITES
+_LIST_HEADER_BYTES = 28
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +55,11 @@ class Variable:
         header = _VARIABLE.pack(
             _START,
             _ADDED,
-            0,
+            0,  # reserved
             self.attributes,
-            0,
+            0,  # monotonic count
             _timestamp(self.attributes),
-            0,
+            0,  # index of the public key
             len(name),
             len(self.data),
             self.vendor.bytes_le,
@@ -116,53 +119,49 @@ def _walk(flash: bytes) -> Iterator[tuple[int, Variable | None]]:
     """Yield the offset after each record, and the record's variable or None if it is deleted."""
     at, end = _bounds(flash)
     while at + _VARIABLE.size <= end:
-        start, state, _, attributes, _, _, _, name_size, data_size, vendor = _VARIABLE.unpack_from(
-            flash, at
-        )
-        if start != _START:
+        fields = _VARIABLE.unpack_from(flash, at)
+        marker, state, _, attributes, _, _, _, name_size, data_size, vendor = fields
+        if marker != _START:
             return
         name_at = at + _VARIABLE.size
         data_at = name_at + name_size
         after = data_at + data_size
         if after > end:
             raise VmError("the firmware's variable file is damaged")
-        found = Variable(
+        variable = Variable(
             uuid.UUID(bytes_le=vendor),
             flash[name_at:data_at].decode("utf-16-le", "replace").rstrip("\0"),
             attributes,
             flash[data_at:after],
         )
-        at = after + -after % 4
-        yield at, found if state == _ADDED else None
+        padding = -after % 4
+        at = after + padding
+        yield at, variable if state == _ADDED else None
 
 
 def _bounds(flash: bytes) -> tuple[int, int]:
     """Return the offsets of the first variable and of the end of the store."""
     try:
-        _, signature, _, header, _, _, _, _ = _VOLUME.unpack_from(flash)
-        guid, size, store_format, state, _, _ = _STORE_HEADER.unpack_from(flash, header)
+        _, signature, _, store_at, _, _, _, _ = _VOLUME.unpack_from(flash)
+        guid, store_size, store_format, state, _, _ = _STORE_HEADER.unpack_from(flash, store_at)
     except struct.error as error:
         raise VmError("the firmware's variable file is too short") from error
-    known = (signature, guid, store_format, state) == (
-        b"_FVH",
-        _STORE.bytes_le,
-        _FORMATTED,
-        _HEALTHY,
-    )
-    if not known or header + size > len(flash):
+    is_store = signature == b"_FVH" and guid == _STORE.bytes_le
+    is_usable = store_format == _FORMATTED and state == _HEALTHY
+    if not is_store or not is_usable or store_at + store_size > len(flash):
         raise VmError("the firmware's variable file holds no authenticated variables")
-    return header + _STORE_HEADER.size, header + size
+    return store_at + _STORE_HEADER.size, store_at + store_size
 
 
 def _signature_list(certificate: bytes) -> bytes:
     """Encode an EFI_SIGNATURE_LIST with one X.509 certificate."""
     entry = _OWNER.bytes_le + certificate
-    sizes = struct.pack("<III", 28 + len(entry), 0, len(entry))
+    sizes = struct.pack("<III", _LIST_HEADER_BYTES + len(entry), 0, len(entry))
     return _X509.bytes_le + sizes + entry
 
 
 def _timestamp(attributes: int) -> bytes:
     """Encode the EFI_TIME of a variable. A fixed past date lets later writes replace it."""
-    if attributes & 0x20 == 0:
+    if not attributes & _TIME_BASED_WRITES:
         return bytes(16)
     return struct.pack("<HBBBBBxIhBx", 2020, 1, 1, 0, 0, 0, 0, 0, 0)

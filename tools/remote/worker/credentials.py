@@ -33,26 +33,26 @@ def ensure(directory: Path, names: Sequence[str]) -> Credentials:
     Raises:
         WorkerError: the existing certificate is unusable, or lacks one of `names`.
     """
-    found = Credentials(directory / "worker.crt", directory / "worker.key", directory / "token")
+    paths = Credentials(directory / "worker.crt", directory / "worker.key", directory / "token")
     wanted = [_canonical(name) for name in names]
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    if not found.token.exists():
-        files.write(found.token, f"{secrets.token_urlsafe(32)}\n".encode(), mode=0o600)
-    if not found.certificate.exists() and not found.key.exists():
-        own = map(_canonical, (socket.gethostname(), "localhost", "127.0.0.1", "::1"))
-        _create(found, [*wanted, *own])
-    hint = f"remove it and {found.key.name} to get a new one, which every client will need"
+    if not paths.token.exists():
+        files.write(paths.token, f"{secrets.token_urlsafe(32)}\n".encode(), mode=0o600)
+    if not paths.certificate.exists() and not paths.key.exists():
+        local_names = map(_canonical, (socket.gethostname(), "localhost", "127.0.0.1", "::1"))
+        _create(paths, [*wanted, *local_names])
+    hint = f"remove it and {paths.key.name} to get a new one, which every client will need"
     try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(found.certificate, found.key, "")
-        certificate = pki.load_certificates(found.certificate.read_text())[0]
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(paths.certificate, paths.key, "")
+        certificate = pki.load_certificates(paths.certificate.read_text())[0]
     except (OSError, ValueError, pki.PkiError) as error:
         raise WorkerError(
-            f"{found.certificate} is not a server certificate for the key {found.key}", hint
+            f"{paths.certificate} is not a server certificate for the key {paths.key}", hint
         ) from error
     for name in wanted:
         if name not in pki.hosts_of(certificate):
-            raise WorkerError(f"{found.certificate} is not valid for {name}", hint)
-    return found
+            raise WorkerError(f"{paths.certificate} is not valid for {name}", hint)
+    return paths
 
 
 def _canonical(name: str) -> str:

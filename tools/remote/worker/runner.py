@@ -50,7 +50,10 @@ class Runner:
     def check_host(self, scratch: Path) -> None:
         """Run an empty command. Raises WorkerError if this host cannot confine it."""
         (scratch / "root").mkdir(parents=True)
-        if self._spawn(["/bin/sh", "-c", ":"], {}, ".", scratch, 600.0, lambda: False):
+        status = self._spawn(
+            ["/bin/sh", "-c", ":"], {}, ".", scratch, timeout=600.0, cancelled=lambda: False
+        )
+        if status != 0:
             reason = (scratch / "stderr").read_text().strip().removeprefix("sandbox: ")
             raise WorkerError(
                 f"this host cannot run actions: {reason}",
@@ -79,7 +82,7 @@ class Runner:
         self._stage(action.input_root_digest, root)
         for name in outputs:
             _inside(root, (root / cwd / _relative(name)).parent).mkdir(parents=True, exist_ok=True)
-        env = {one.name: one.value for one in command.environment_variables}
+        env = {variable.name: variable.value for variable in command.environment_variables}
         timeout = action.timeout.ToMilliseconds() / 1000 or DEFAULT_TIMEOUT_S
         result = pb.ActionResult(
             exit_code=self._spawn(list(command.arguments), env, cwd, scratch, timeout, cancelled),
@@ -135,7 +138,7 @@ class Runner:
             "env": {**env, entry.CACHE_ENV: "/cache"},
             "cwd": f"/action/{cwd}",
             "root": str(scratch / "empty"),
-            "binds": [
+            "binds": [  # Each is a source, a target, and whether it is writable.
                 *([path, path, False] for path in _HOST_DIRECTORIES if os.path.exists(path)),
                 [str(scratch / "root"), "/action", True],
                 [str(self._cache), "/cache", True],
@@ -195,9 +198,11 @@ class Runner:
 
 
 def _check_platform(properties: Iterable[pb.Property]) -> None:
-    for one in properties:
-        if one.value.lower() not in PLATFORM.get(one.name.lower(), ()):
-            raise InvalidRequest(f"this worker lacks the platform property {one.name}={one.value}")
+    for wanted in properties:
+        if wanted.value.lower() not in PLATFORM.get(wanted.name.lower(), ()):
+            raise InvalidRequest(
+                f"this worker lacks the platform property {wanted.name}={wanted.value}"
+            )
 
 
 def _relative(name: str) -> str:

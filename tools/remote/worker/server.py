@@ -186,13 +186,14 @@ class Services:
         """Store a large blob. An interrupted upload has to start again."""
         first = next(requests, pb.WriteRequest())
         digest = _blob(first.resource_name)
-        self._storage.put(digest, (one.data for one in itertools.chain([first], requests)))
+        self._storage.put(digest, (request.data for request in itertools.chain([first], requests)))
         return pb.WriteResponse(committed_size=digest.size_bytes)
 
     def read(self, request: pb.ReadRequest, context: ServicerContext) -> Iterator[pb.ReadResponse]:
         """Stream a blob, or the output of a running action."""
         name = request.resource_name
-        if not name.startswith(LOGS) or _BLOB.search(name):
+        is_log = name.startswith(LOGS) and not _BLOB.search(name)
+        if not is_log:
             chunks = self._storage.read(_blob(name))
         elif job := self._scheduler.find(name.removeprefix(LOGS)):
             chunks = self._scheduler.output(job, context.is_active)
@@ -271,7 +272,7 @@ class _Router(grpc.GenericRpcHandler):
     ) -> object:
         def call(message: object, context: ServicerContext) -> Iterator[bytes]:
             with _aborting(context):
-                yield from (one.SerializeToString() for one in method(message, context))
+                yield from (response.SerializeToString() for response in method(message, context))
 
         return grpc.unary_stream_rpc_method_handler(call, request.FromString)
 
@@ -299,6 +300,7 @@ def _aborting(context: ServicerContext) -> Iterator[None]:
 
 @contextmanager
 def _recorded(status: pb.Status) -> Iterator[None]:
+    """Record an error of the block in `status` instead of raising it."""
     status.SetInParent()
     try:
         yield
@@ -320,9 +322,11 @@ def _window(chunks: Iterable[bytes], offset: int, limit: int) -> Iterator[bytes]
         raise InvalidRequest("the offset and the limit must not be negative")
     position = 0
     for data in chunks:
+        # The bounds of the window, relative to this chunk.
+        start = max(offset - position, 0)
         end = offset + limit - position if limit else len(data)
         if end <= 0:
             return
-        if part := data[max(offset - position, 0) : end]:
+        if part := data[start:end]:
             yield part
         position += len(data)

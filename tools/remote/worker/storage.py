@@ -60,22 +60,22 @@ class Storage:
             os.utime(path)
             return path.stat().st_size == digest.size_bytes
         except FileNotFoundError:
-            return digest == digest_of(b"")
+            return digest == digest_of(b"")  # The empty blob needs no file.
 
     def put(self, digest: pb.Digest, chunks: Iterable[bytes]) -> None:
         """Store a blob. Raises InvalidRequest if the content does not match the digest."""
         target = self._blobs / _name(digest)
-        found = hashlib.sha256()
+        hasher = hashlib.sha256()
         size = 0
         descriptor, temporary = tempfile.mkstemp(dir=self._incoming)
         try:
             with open(descriptor, "wb") as file:
                 for data in chunks:
-                    found.update(data)
+                    hasher.update(data)
                     size += file.write(data)
                     if size > digest.size_bytes:
                         break
-            if (found.hexdigest(), size) != (digest.hash, digest.size_bytes):
+            if (hasher.hexdigest(), size) != (digest.hash, digest.size_bytes):
                 raise InvalidRequest(f"the content does not match {digest.hash}")
             os.rename(temporary, target)
         finally:
@@ -92,12 +92,12 @@ class Storage:
         if not self.has(digest):
             raise MissingBlob(digest)
         path = self._blobs / digest.hash
-        found = hashlib.sha256()
+        hasher = hashlib.sha256()
         with suppress(FileNotFoundError):
             for data in _chunks(path):
-                found.update(data)
+                hasher.update(data)
                 yield data
-        if found.hexdigest() != digest.hash:
+        if hasher.hexdigest() != digest.hash:
             path.unlink(missing_ok=True)
             raise MissingBlob(digest)
 
@@ -111,7 +111,11 @@ class Storage:
             blobs += (file.digest for file in result.output_files)
             for output in result.output_directories:
                 tree = pb.Tree.FromString(b"".join(self.read(output.tree_digest)))
-                blobs += (file.digest for one in (tree.root, *tree.children) for file in one.files)
+                blobs += (
+                    file.digest
+                    for directory in (tree.root, *tree.children)
+                    for file in directory.files
+                )
             return result if all(map(self.has, blobs)) else None
         except FileNotFoundError, DecodeError, InvalidRequest, MissingBlob:
             return None
@@ -130,14 +134,14 @@ class Storage:
 
     def trim(self) -> None:
         """Remove the least recently used files until both the limit and the reserve are met."""
-        found = []
+        entries = []
         for path in (*self._blobs.iterdir(), *self._results.iterdir()):
             with suppress(FileNotFoundError):
                 info = path.stat()
-                found.append((info.st_mtime, info.st_size, path))
-        excess = max(sum(size for _, size, _ in found) - self._limit, self._shortage())
-        for used, size, path in sorted(found):
-            if excess <= 0 or used > time.time() - IN_USE_S:
+                entries.append((info.st_mtime, info.st_size, path))
+        excess = max(sum(size for _, size, _ in entries) - self._limit, self._shortage())
+        for used_at, size, path in sorted(entries):
+            if excess <= 0 or used_at > time.time() - IN_USE_S:
                 return
             path.unlink(missing_ok=True)
             excess -= size
