@@ -123,7 +123,8 @@ def load(path: Path) -> InstallLock:
     for kind, ids in (("users", users), ("groups", groups)):
         holders: dict[int, str] = {}
         for name, number in ids.items():
-            if (first := holders.setdefault(number, name)) != name:
+            first = holders.setdefault(number, name)
+            if first != name:
                 raise InstallLockError(
                     f"{FILE}: the {kind} {first} and {name} have the same ID, {number}",
                     "remove the line of the one that no release had, and lock again",

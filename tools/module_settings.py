@@ -58,7 +58,7 @@ class Driver:
 
 def read(top: Table) -> tuple[Driver, ...]:
     """Return the drivers in a parsed brand.toml."""
-    found: list[Driver] = []
+    drivers: list[Driver] = []
     for row in top.table_array(TABLE, "name"):
         driver = Driver(
             name=row.string("name", _NAME),
@@ -68,11 +68,11 @@ def read(top: Table) -> tuple[Driver, ...]:
             build_packages=row.strings("build_packages", _BUILD_PACKAGE, ()),
             licence=row.string("licence", _LICENCE, ""),
         )
-        for other in found:
+        for other in drivers:
             if other.name == driver.name or (driver.package and other.package == driver.package):
                 row.fail(f"another [[{TABLE}]] has the same name or package")
-        found.append(driver)
-    return tuple(found)
+        drivers.append(driver)
+    return tuple(drivers)
 
 
 def module_name(name: str) -> str:
@@ -82,16 +82,16 @@ def module_name(name: str) -> str:
 
 def debian_packages(drivers: Iterable[Driver]) -> tuple[str, ...]:
     """Return the DKMS packages that come from Debian, sorted."""
-    return tuple(sorted(each.package for each in drivers if each.path is None))
+    return tuple(sorted(driver.package for driver in drivers if driver.path is None))
 
 
 def packages_to_lock(drivers: Iterable[Driver]) -> tuple[str, ...]:
     """Return all Debian packages that the drivers name, sorted."""
     drivers = tuple(drivers)
-    named = {name for each in drivers for name in each.build_packages}
+    named = {name for driver in drivers for name in driver.build_packages}
     return tuple(sorted(named.union(debian_packages(drivers))))
 
 
 def extensions(drivers: Iterable[Driver]) -> tuple[str, ...]:
     """Return the names of the extensions that ship modules."""
-    return tuple(dict.fromkeys(each.extension for each in drivers if each.extension))
+    return tuple(dict.fromkeys(driver.extension for driver in drivers if driver.extension))

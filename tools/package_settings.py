@@ -118,7 +118,7 @@ def pinned_versions(packages: Iterable[str]) -> dict[str, str]:
 
 def read_archives(top: Table) -> tuple[AptArchive, ...]:
     """Return the `[[apt_archive]]` tables."""
-    found: list[AptArchive] = []
+    archives: list[AptArchive] = []
     for row in top.table_array("apt_archive", "name"):
         archive = AptArchive(
             name=row.string("name", _NAME),
@@ -127,15 +127,15 @@ def read_archives(top: Table) -> tuple[AptArchive, ...]:
             components=row.strings("components", _COMPONENT, ("main",)),
             key=row.string("key", _KEY),
         )
-        if any(archive.name == other.name for other in found):
+        if any(archive.name == other.name for other in archives):
             row.fail("another archive has the same name")
-        found.append(archive)
-    return tuple(found)
+        archives.append(archive)
+    return tuple(archives)
 
 
 def read_first_boot(top: Table) -> tuple[FirstBoot, ...]:
     """Return the `[[first_boot]]` tables."""
-    found: dict[str, FirstBoot] = {}
+    rules: dict[str, FirstBoot] = {}
     for row in top.table_array("first_boot", "name"):
         rule = FirstBoot(
             name=row.string("name", _NAME),
@@ -143,14 +143,14 @@ def read_first_boot(top: Table) -> tuple[FirstBoot, ...]:
             command=row.string("command", _COMMAND, ""),
             before=row.strings("before", _UNIT, ()),
         )
-        if rule.name in found:
+        if rule.name in rules:
             row.fail("another table has the same name")
         if not rule.files:
             row.fail("files is empty", "list the files that each machine makes")
         if rule.before and not rule.command:
             row.fail("before has no effect without command")
-        found[rule.name] = rule
-    return tuple(found.values())
+        rules[rule.name] = rule
+    return tuple(rules.values())
 
 
 def read_removed(table: Table) -> Removed:

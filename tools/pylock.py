@@ -121,11 +121,11 @@ class Resolver:
         """
         first, *others = TARGETS
         pins = self._report(requirements, first, deps=True)
-        found = list(pins)
+        all_pins = list(pins)
         platform_specific = tuple(pin for pin in pins if not pin.universal)
         for target in others:
-            found += self._hashes(platform_specific, target)
-        return render(found)
+            all_pins += self._hashes(platform_specific, target)
+        return render(all_pins)
 
     def licences(self, lock: Path) -> dict[str, str]:
         """Return the licence of each pin, read from its wheel for the first target.
@@ -169,7 +169,8 @@ class Resolver:
         ]
         argv += ["--disable-pip-version-check", "--ignore-installed", "--only-binary", ":all:"]
         argv += ["--target", self.work / "none", "--report", report, *target.pip_flags()]
-        argv += [] if deps else ["--no-deps"]
+        if not deps:
+            argv.append("--no-deps")
         try:
             run([*argv, "-r", requirements], env=pip_env())
         except ProgramFailed as error:
@@ -232,7 +233,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             stale.append(wheel_licences.FILE)
     for name in stale:
         print(f"{name} {'is out of date' if arguments.check else 'written'}")
-    return int(arguments.check and bool(stale))
+    return 1 if arguments.check and stale else 0
 
 
 if __name__ == "__main__":

@@ -56,11 +56,11 @@ def licence(metadata: str) -> str:
     fields = email.message_from_string(metadata)
     if expression := fields.get("License-Expression"):
         return str(expression).strip()
-    classified = [each for each in fields.get_all("Classifier", []) if each.startswith("License ")]
+    classified = [line for line in fields.get_all("Classifier", []) if line.startswith("License ")]
     if len(classified) > 1:
         return ""
     known = _SPELLINGS.get(str(fields.get("License", "")).strip().lower(), "")
-    title = "".join(classified).removeprefix("License :: OSI Approved :: ")
+    title = classified[0].removeprefix("License :: OSI Approved :: ") if classified else ""
     return known or _CLASSIFIERS.get(title, "")
 
 

@@ -68,8 +68,8 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.LEAN) -> 
 
 def _agent_memory(slot_mib: int) -> str:
     """Return a drop-in with more memory for the update agent, which holds a slot's hash tree."""
-    high = 96 + (slot_mib - DEFAULT_SLOT_MIB) // 16
-    return f"[Service]\nMemoryHigh={high}M\nMemoryMax={high + 32}M\n"
+    high_mib = 96 + (slot_mib - DEFAULT_SLOT_MIB) // 16
+    return f"[Service]\nMemoryHigh={high_mib}M\nMemoryMax={high_mib + 32}M\n"
 
 
 def update_settings(brand: Brand, version: Version) -> str:
@@ -150,8 +150,10 @@ def _unquoted(value: str) -> str:
 
 
 _UNESCAPE = re.compile(r"\\(.)")
-_SPECIAL, _ESCAPED = re.compile(r"[\"$\\`]"), r"\\\g<0>"
+_SPECIAL = re.compile(r"[\"$\\`]")
 """The characters that shells and os-release(5) require to be escaped inside double quotes."""
+_ESCAPED = r"\\\g<0>"
+"""The replacement that puts a backslash before the match."""
 
 
 def _placeholders(brand: Brand, version: Version) -> dict[str, str]:

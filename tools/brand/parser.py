@@ -161,7 +161,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
     if debian_drivers and flavors.METAL not in listed_flavors:
         top.fail("drivers are for Debian's kernel", 'add "metal" to flavors at the top')
     packages = add.strings("packages", package_settings.PACKAGE, ())
-    packages += _FREE_FIRMWARE if debian_drivers else ()
+    if debian_drivers:
+        packages += _FREE_FIRMWARE
     slot_mib = _slot_size(top, "slot_size_mib", DEFAULT_SLOT_MIB)
     has_config = bool(top.string("default_config", _CONFIG, ""))
     hostname, _, hostname_suffix = top.string("hostname", _HOSTNAME).partition("-$")
@@ -213,14 +214,15 @@ def read_brand(top: Table, directory: Path) -> Brand:
 
 
 def _flavors(top: Table, add: Table) -> tuple[str, ...]:
-    """Read `flavors`, and the two keys that it replaced. Without any, a brand is lean."""
+    """Read `flavors`, and the older keys `metal_only` and `[add] flavors`. The default is lean."""
     top.ignore("flavors", "metal_only")
     metal_only = top.boolean("metal_only") if "metal_only" in top else None
-    former = (flavors.METAL,) if metal_only else ("lean",)
-    listed = tuple(map(flavors.stored, top.strings("flavors", _FLAVOR, former)))
+    default = (flavors.METAL,) if metal_only else ("lean",)
+    listed = tuple(map(flavors.stored, top.strings("flavors", _FLAVOR, default)))
     if not listed:
         top.fail("flavors is empty", 'list at least one, as in flavors = ["metal"]')
-    if metal_only is not None and metal_only == (flavors.LEAN in listed):
+    lists_only_metal = flavors.LEAN not in listed
+    if metal_only is not None and metal_only != lists_only_metal:
         top.fail("metal_only contradicts flavors", "remove metal_only")
     return tuple(dict.fromkeys((*listed, *add.strings("flavors", _METAL, ()))))
 
@@ -244,7 +246,7 @@ def _slot_size(top: Table, key: str, default: int) -> int:
 
 def read_lines(channels: Table) -> dict[str, Line]:
     """Return the channels that `[channels]` defines besides the built-in ones."""
-    found = {}
+    lines = {}
     for name in channels.names():
         if name in BRANCHES:
             continue
@@ -259,8 +261,8 @@ def read_lines(channels: Table) -> dict[str, Line]:
         table = channels.table(name)
         table.ignore("support_end")
         end = table.date("support_end") if "support_end" in table else None
-        found[name] = Line(table.string("url", _URL), end)
-    return found
+        lines[name] = Line(table.string("url", _URL), end)
+    return lines
 
 
 def _security(table: Table) -> Security:
@@ -271,14 +273,14 @@ def _security(table: Table) -> Security:
 
 
 def _images(top: Table) -> tuple[CarriedImage, ...]:
-    found: list[CarriedImage] = []
+    images: list[CarriedImage] = []
     for row in top.table_array("container_image", "name"):
         name = row.string("name", _IMAGE)
         tag = row.string("tag", _TAG, f"localhost/{name}:latest")
-        if any(name == other.name or tag == other.tag for other in found):
+        if any(name == other.name or tag == other.tag for other in images):
             row.fail("another image has the same name or tag")
-        found.append(CarriedImage(name, tag, row.string("target", _ADDRESS, "")))
-    return tuple(found)
+        images.append(CarriedImage(name, tag, row.string("target", _ADDRESS, "")))
+    return tuple(images)
 
 
 def _keys(table: Table, directory: Path) -> Keys:
@@ -315,18 +317,18 @@ def _file(table: Table, key: str, directory: Path) -> Path:
 
 
 def _paths(table: Table, key: str, directory: Path) -> tuple[Path, ...]:
-    found = tuple(_inside(table, text, directory) for text in table.strings(key, LINE, ()))
-    for path in found:
+    paths = tuple(_inside(table, text, directory) for text in table.strings(key, LINE, ()))
+    for path in paths:
         if not path.exists():
             table.fail(f"{key}: {path} does not exist")
-    return found
+    return paths
 
 
 def _overlay(table: Table, directory: Path) -> Path | None:
-    found = _paths(table, "overlay", directory)
-    if len(found) > 1:
-        table.fail(f"overlay lists {len(found)} paths, but only one is allowed")
-    return found[0] if found else None
+    paths = _paths(table, "overlay", directory)
+    if len(paths) > 1:
+        table.fail(f"overlay lists {len(paths)} paths, but only one is allowed")
+    return paths[0] if paths else None
 
 
 def _inside(table: Table, text: str, directory: Path) -> Path:

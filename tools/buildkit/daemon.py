@@ -106,7 +106,7 @@ def private_daemon(
         "files": _files(network),
     }
     with (
-        _locked(state, on_wait) as directory,
+        _locked(state, on_wait) as state_fd,
         _explaining_a_full_disk(state),
         (state / "log").open("w+b") as log,
     ):
@@ -115,7 +115,7 @@ def private_daemon(
             (state / "ca.pem").write_bytes(_host_certificates())
         with _launched(config, log) as (process, has_ids):
             # The path of a socket is limited to 107 bytes, which `state` may exceed.
-            address = f"unix:///proc/{os.getpid()}/fd/{directory}/{_SOCKET}"
+            address = f"unix:///proc/{os.getpid()}/fd/{state_fd}/{_SOCKET}"
             with _connect(address, process, log) as client:
                 try:
                     yield client
@@ -130,7 +130,7 @@ def remove_state(state: Path) -> None:
     """Delete a daemon's state directory, once no daemon uses it. Raises DaemonError."""
     if not state.exists():
         return
-    with _locked(state, None), open(os.memfd_create("log"), "w+b") as log:
+    with _locked(state, on_wait=None), open(os.memfd_create("log"), "w+b") as log:
         with _launched({"state": str(state.resolve())}, log) as (process, _):
             process.wait()
         if process.returncode:
@@ -142,10 +142,10 @@ def _locked(state: Path, on_wait: Callable[[], None] | None) -> Iterator[int]:
     with ExitStack() as stack:
         try:
             state.mkdir(mode=0o700, parents=True, exist_ok=True)
-            directory = stack.enter_context(locks.held(state, on_wait=on_wait))
+            state_fd = stack.enter_context(locks.held(state, on_wait=on_wait))
         except OSError as error:
             raise DaemonError(f"cannot create {state}: {error.strerror}") from error
-        yield directory
+        yield state_fd
 
 
 @contextmanager
@@ -181,6 +181,7 @@ def _launched(config: object, log: IO[bytes]) -> Iterator[tuple[subprocess.Popen
     )
     assert process.stdin and process.stdout
     try:
+        # The launcher prints a line once it has its user namespace, and then waits for one.
         if not process.stdout.read(1):
             process.wait()
             raise _start_error(log)
@@ -228,6 +229,7 @@ def _environment(network: bool) -> dict[str, str]:
 
 
 def _files(network: bool) -> dict[str, tuple[int, str]]:
+    """Return the mode and the text of each file that the launcher puts into the daemon's root."""
     texts = {
         "/etc/group": "root:x:0:\n",
         "/etc/hosts": "127.0.0.1 localhost\n::1 localhost\n",
@@ -236,10 +238,11 @@ def _files(network: bool) -> dict[str, tuple[int, str]]:
         "/run/daemon.json": json.dumps(_SETTINGS),
         "/run/step.jq": _STEP_FILTER,
     }
-    for path in ("/etc/hosts", "/etc/resolv.conf") if network else ():
+    from_host = ("/etc/hosts", "/etc/resolv.conf") if network else ()
+    for path in from_host:
         with suppress(OSError):
             lines = Path(path).read_text(errors="replace").splitlines(keepends=True)
-            # Block lists would exceed the size of an argument.
+            # A hosts file that blocks many domains would not fit into the launcher's argument.
             texts[path] = "".join(lines[:500])
     return {path: (0o644, text) for path, text in texts.items()} | {"/run/bin/runc": (0o755, _RUNC)}
 
@@ -247,6 +250,7 @@ def _files(network: bool) -> dict[str, tuple[int, str]]:
 def _host_certificates() -> bytes:
     known = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
     for path in (ssl.get_default_verify_paths().cafile, *known):
-        with suppress(OSError):
-            return Path(path or "/").read_bytes()
+        if path:
+            with suppress(OSError):
+                return Path(path).read_bytes()
     return b""

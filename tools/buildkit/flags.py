@@ -53,7 +53,7 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
     attrs = fields("--output", text)
     kind = attrs.pop("type", "")
     dest = attrs.pop("dest", None)
-    if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:
+    if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:  # TYPE=PATH
         kind = first
         value = attrs.pop(first)
         if kind in ("image", "registry"):
@@ -67,7 +67,9 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
         )
     if dest is None and kind in ("oci", "tar"):
         dest = "-"
-    place: Path | BinaryIO | None = None if dest is None else stdout if dest == "-" else base / dest
+    place: Path | BinaryIO | None = None
+    if dest is not None:
+        place = stdout if dest == "-" else base / dest
     return Output(cast(OutputType, kind), place, attrs)
 
 
@@ -77,17 +79,20 @@ def named(outputs: Sequence[Output], tags: Sequence[str], extra: Mapping[str, st
         if not _TAG.fullmatch(tag):
             raise BuildKitError(f"{tag!r} is not a valid tag", "write NAME[:VERSION] in lowercase")
 
-    def with_names(each: Output) -> Output:
-        names = ",".join(dict.fromkeys(filter(None, (each.attrs.get("name"), *tags))))
-        return replace(each, attrs={**extra, **each.attrs, **({"name": names} if names else {})})
+    def with_names(out: Output) -> Output:
+        names = ",".join(dict.fromkeys(filter(None, (out.attrs.get("name"), *tags))))
+        attrs = {**extra, **out.attrs}
+        if names:
+            attrs["name"] = names
+        return replace(out, attrs=attrs)
 
-    return [with_names(each) if each.type in _IMAGE_TYPES else each for each in outputs]
+    return [with_names(out) if out.type in _IMAGE_TYPES else out for out in outputs]
 
 
 def annotation_attrs(texts: Iterable[str]) -> dict[str, str]:
     """Return the exporter's attributes for `[LEVEL,...:]KEY=VALUE`s."""
     attrs: dict[str, str] = {}
-    for name, value in pairs("--annotation", texts, None).items():
+    for name, value in pairs("--annotation", texts, defaults=None).items():
         levels, _, key = name.rpartition(":")
         attrs |= {f"annotation-{level or 'manifest'}.{key}": value for level in levels.split(",")}
     return attrs
@@ -117,7 +122,8 @@ def secret(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, bytes | 
     variable = attrs.pop("env", "")
     if not name or attrs or kind not in ("", "file", "env"):
         raise BuildKitError("--secret is not valid", "write id=ID,src=FILE or id=ID,env=VARIABLE")
-    if kind == "env" or (not kind and not source and name in env):
+    names_a_variable = not kind and not source and name in env
+    if kind == "env" or names_a_variable:
         variable = variable or source or name
     if not variable:
         path = source or name
@@ -130,7 +136,8 @@ def secret(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, bytes | 
 def ssh(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, Path]:
     """Parse `ID[=SOCKET]`."""
     name, _, path = text.partition("=")
-    if not (path := path or env.get("SSH_AUTH_SOCK", "")):
+    path = path or env.get("SSH_AUTH_SOCK", "")
+    if not path:
         raise BuildKitError(
             f"--ssh {text} needs an SSH agent, but SSH_AUTH_SOCK is not set",
             "start one, and add your key",
@@ -148,7 +155,8 @@ def context(text: str, base: Path) -> tuple[str, Path | OciLayout | str]:
         return name, source
     pattern = r"oci-layout://(.+?)(?::(\w[\w.-]*))?(?:@(sha\d+:\w+))?"
     if layout := re.fullmatch(pattern, source):
-        return name, OciLayout(base / layout[1], layout[3] or "", layout[2] or "")
+        directory, tag, digest = layout.groups("")
+        return name, OciLayout(base / directory, digest, tag)
     return name, base / source
 
 
@@ -156,9 +164,9 @@ def hosts(texts: Iterable[str]) -> str:
     """Return the frontend's option for `HOST:IP`s or `HOST=IP`s."""
     entries = []
     for text in texts:
-        if not (found := re.fullmatch(r"([^:=,]+)[:=]\[?([0-9a-fA-F:.]+)\]?", text)):
+        if not (match := re.fullmatch(r"([^:=,]+)[:=]\[?([0-9a-fA-F:.]+)\]?", text)):
             raise BuildKitError(f"--add-host {text} is not valid", "write HOST=IP")
-        entries.append(f"{found[1]}={found[2]}")
+        entries.append(f"{match[1]}={match[2]}")
     return ",".join(entries)
 
 
@@ -174,8 +182,10 @@ def attestations(texts: Iterable[str], shorthands: Mapping[str, str | None]) -> 
     """Return the frontend's options for `--attest`, and for `--provenance` and `--sbom`."""
     wanted = list(texts)
     for kind, value in shorthands.items():
-        if value is not None and value.lower() not in ("false", "0"):
-            wanted.append(f"type={kind}" + ("" if value.lower() in ("true", "1") else f",{value}"))
+        if value is None or value.lower() in ("false", "0"):
+            continue
+        options = "" if value.lower() in ("true", "1") else f",{value}"
+        wanted.append(f"type={kind}{options}")
     attrs = {}
     for text in wanted:
         given = fields("--attest", text)

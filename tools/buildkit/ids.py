@@ -25,7 +25,8 @@ def map_ids(pid: int) -> bool:
     if os.geteuid() == 0:
         own = {kind: _own_ranges(kind) for kind in ("uid", "gid")}
         for kind, ranges in own.items():
-            (maps / f"{kind}_map").write_text("".join(f"{at} {at} {n}\n" for at, n in ranges))
+            text = "".join(f"{start} {start} {count}\n" for start, count in ranges)
+            (maps / f"{kind}_map").write_text(text)
         return sum(count for _, count in own["uid"]) > 1
     if _map_subordinate(pid):
         return True
@@ -46,22 +47,29 @@ def subordinate_range(table: str, names: tuple[str, ...]) -> tuple[int, int] | N
 
 
 def _own_ranges(kind: str) -> list[tuple[int, int]]:
+    """Return the start and the size of each range of IDs that this process's namespace has."""
     rows = (line.split() for line in Path(f"/proc/self/{kind}_map").read_text().splitlines())
-    return [(int(row[0]), min(int(row[2]), _MAX_IDS)) for row in rows]
+    return [(int(start), min(int(count), _MAX_IDS)) for start, _outside, count in rows]
 
 
 def _map_subordinate(pid: int) -> bool:
+    """Write the maps with newuidmap and newgidmap. Return whether that has worked."""
     names: tuple[str, ...] = (str(os.geteuid()),)
     with suppress(KeyError):
         names += (pwd.getpwuid(os.geteuid()).pw_name,)
     commands = []
-    for kind, number in (("uid", os.geteuid()), ("gid", os.getegid())):
+    for kind, own_id in (("uid", os.geteuid()), ("gid", os.getegid())):
         program = shutil.which(f"new{kind}map")
         try:
-            found = subordinate_range(Path(f"/etc/sub{kind}").read_text(errors="replace"), names)
+            subordinate = subordinate_range(
+                Path(f"/etc/sub{kind}").read_text(errors="replace"), names
+            )
         except OSError:
             return False
-        if not program or not found:
+        if not program or not subordinate:
             return False
-        commands.append([program, *map(str, (pid, 0, number, 1, 1, *found))])
+        # A mapping is the first ID inside the namespace, the first outside, and their number.
+        as_root = (0, own_id, 1)
+        from_one_up = (1, *subordinate)
+        commands.append([program, *map(str, (pid, *as_root, *from_one_up))])
     return all(proc.run(command, check=False).returncode == 0 for command in commands)

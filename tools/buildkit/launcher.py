@@ -26,6 +26,9 @@ from tools.sandbox import enter
 _CLONE_NEWCGROUP = 0x02000000
 _STOP_S = 20.0
 _POLL_S = 0.02
+_STDIN = 0
+_STDOUT = 1
+_STDERR = 2
 
 
 def main(text: str) -> int:
@@ -35,15 +38,17 @@ def main(text: str) -> int:
 
 def _launch(config: dict[str, Any]) -> int:
     enter.check(enter.libc.unshare(enter.CLONE_NEWUSER), "create a user namespace")
-    os.write(1, b"\n")
-    if not os.read(0, 1):
+    os.write(_STDOUT, b"\n")
+    if not os.read(_STDIN, 1):
         return enter.FAILED
-    os.dup2(2, 1)
+    os.dup2(_STDERR, _STDOUT)
     if "tree" not in config:
         _remove(Path(config["state"]))
         return 0
     flags = enter.CLONE_NEWNS | enter.CLONE_NEWUTS | enter.CLONE_NEWIPC | enter.CLONE_NEWPID
-    flags |= _CLONE_NEWCGROUP | (0 if config["network"] else enter.CLONE_NEWNET)
+    flags |= _CLONE_NEWCGROUP
+    if not config["network"]:
+        flags |= enter.CLONE_NEWNET
     enter.check(enter.libc.unshare(flags), "create namespaces")
     if (child := os.fork()) == 0:
         os._exit(enter.guarded(_init, config))
@@ -60,47 +65,58 @@ def _remove(state: Path) -> None:
 
 
 def _init(config: dict[str, Any]) -> int:
+    """Run as process 1: start dockerd, reap children, and stop dockerd when the input ends."""
     enter.libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if not config["network"]:
         enter.loopback_up()
     _build_root(config)
     os.umask(0o022)
-    argv = [*config["argv"], *([] if _has_overlay() else ["--storage-driver=native"])]
-    no_input = [(os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0)]
+    argv = list(config["argv"])
+    if not _has_overlay():
+        argv.append("--storage-driver=native")
+    no_input = [(os.POSIX_SPAWN_OPEN, _STDIN, "/dev/null", os.O_RDONLY, 0)]
     daemon = os.posix_spawn(argv[0], argv, config["env"], file_actions=no_input)
-    deadline: float | None = None
+    deadline: float | None = None  # It is set once dockerd has been told to stop.
     while deadline is None or time.monotonic() < deadline:
         pid, status = os.waitpid(-1, os.WNOHANG)
         if pid == daemon:
             return enter.exit_code(status)
         if deadline is not None:
             time.sleep(_POLL_S)
-        elif not pid and select.select([0], [], [], 0.2)[0] and not os.read(0, 1):
+        elif not pid and _has_input_ended():
             os.kill(daemon, signal.SIGTERM)
             deadline = time.monotonic() + _STOP_S
     return 0
 
 
+def _has_input_ended() -> bool:
+    """Wait briefly for standard input, and return whether it is at its end."""
+    readable, _, _ = select.select([_STDIN], [], [], 0.2)
+    return bool(readable) and not os.read(_STDIN, 1)
+
+
 def _build_root(config: dict[str, Any]) -> None:
     enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
-    tree, state = (os.open(config[name], os.O_PATH | os.O_CLOEXEC) for name in ("tree", "state"))
-    new = "/tmp"  # Any directory works, because the mount is private.
-    enter.mount("tmpfs", new, "tmpfs", 0, "mode=755")
-    enter.bind_tree(f"/proc/self/fd/{tree}/.", new, {}, {"var", "opt", "root"})
+    tree_fd, state_fd = (
+        os.open(config[name], os.O_PATH | os.O_CLOEXEC) for name in ("tree", "state")
+    )
+    root = "/tmp"  # Any directory works, because the mount is private.
+    enter.mount("tmpfs", root, "tmpfs", 0, "mode=755")
+    enter.bind_tree(f"/proc/self/fd/{tree_fd}/.", root, generated={}, taken={"var", "opt", "root"})
     for name in ("proc", "tmp", "run", "state", "var", "root"):
-        os.mkdir(f"{new}/{name}")
-    os.symlink("/run", f"{new}/var/run")
-    enter.mount("proc", f"{new}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
+        os.mkdir(f"{root}/{name}")
+    os.symlink("/run", f"{root}/var/run")
+    enter.mount("proc", f"{root}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
     # runc insists on a cgroup file system, but does without cgroups if it cannot write there.
-    os.makedirs(f"{new}/sys/fs/cgroup")
-    enter.mount("cgroup2", f"{new}/sys/fs/cgroup", "cgroup2", enter.MS_RDONLY)
-    enter.make_dev(new, [], True)
-    if not os.path.exists(f"{new}/dev/tty"):
-        enter.bind("/dev/null", f"{new}/dev/tty", True, device=True)
-    enter.mount(f"/proc/self/fd/{state}", f"{new}/state", None, enter.MS_BIND | enter.MS_REC)
+    os.makedirs(f"{root}/sys/fs/cgroup")
+    enter.mount("cgroup2", f"{root}/sys/fs/cgroup", "cgroup2", enter.MS_RDONLY)
+    enter.make_dev(root, devices=[], terminal=True)
+    if not os.path.exists(f"{root}/dev/tty"):
+        enter.bind("/dev/null", f"{root}/dev/tty", writable=True, device=True)
+    enter.mount(f"/proc/self/fd/{state_fd}", f"{root}/state", None, enter.MS_BIND | enter.MS_REC)
     for path, (mode, text) in config["files"].items():
-        _put(new, path, mode, text)
-    enter.pivot_root(new)
+        _put(root, path, mode, text)
+    enter.pivot_root(root)
 
 
 def _has_overlay() -> bool:

@@ -71,14 +71,14 @@ def _url(package: str) -> str:
 
 def configured_url(env: Mapping[str, str]) -> str:
     """Return the channel's URL in the user's settings for conda, or "". Raises MirrorError."""
-    found: dict[str, Any] = {}
+    condarc: dict[str, Any] = {}
     for path in _condarc_paths(env):
         if path.is_file():
-            found |= _read_condarc(path)
-    if mirrors := (found.get("mirrored_channels") or {}).get(CHANNEL):
+            condarc |= _read_condarc(path)
+    if mirrors := (condarc.get("mirrored_channels") or {}).get(CHANNEL):
         return str(mirrors[0])
-    custom = (found.get("custom_channels") or {}).get(CHANNEL)
-    server = custom or env.get("CONDA_CHANNEL_ALIAS") or found.get("channel_alias")
+    custom = (condarc.get("custom_channels") or {}).get(CHANNEL)
+    server = custom or env.get("CONDA_CHANNEL_ALIAS") or condarc.get("channel_alias")
     return f"{str(server).rstrip('/')}/{CHANNEL}" if server else ""
 
 

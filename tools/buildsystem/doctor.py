@@ -62,10 +62,10 @@ class BuildDirs:
 
 def system(dirs: BuildDirs) -> Finding:
     """Check for Linux on x86-64, because build steps run Debian's x86-64 binaries."""
-    found = f"{platform.system()} on {platform.machine()}"
-    if found == "Linux on x86_64":
-        return Finding(State.GOOD, found)
-    return Finding(State.MISSING, found, "use an x86-64 Linux host or VM")
+    host = f"{platform.system()} on {platform.machine()}"
+    if host == "Linux on x86_64":
+        return Finding(State.GOOD, host)
+    return Finding(State.MISSING, host, "use an x86-64 Linux host or VM")
 
 
 def git(dirs: BuildDirs) -> Finding:

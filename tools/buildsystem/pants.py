@@ -98,7 +98,7 @@ class LogFollower(threading.Thread):
             size = path.stat().st_size
             start = self._offsets.get(path, 0)
             if size < start or self._inodes.get(path) != _inode(path):
-                start = 0
+                start = 0  # The log was truncated or replaced.
             self._inodes[path] = _inode(path)
             with path.open("rb") as file:
                 file.seek(start)
@@ -106,7 +106,7 @@ class LogFollower(threading.Thread):
             complete_bytes = data.rfind(b"\n") + 1
             self._offsets[path] = start + complete_bytes
             for raw in data[:complete_bytes].decode("utf-8", "replace").splitlines():
-                text = raw.partition(" ")[2]
+                _timestamp, _, text = raw.partition(" ")
                 if text == snapshot.NOTICE:
                     snapshot.announce()
                 else:
@@ -136,10 +136,10 @@ def follow_steps(
     follower.start()
 
     def on_pants_line(line: str) -> None:
-        if found := _STARTING.search(line):
-            follower.start_step(found[1])
-        elif found := _COMPLETED.search(line):
-            follower.end_step(found[1])
+        if match := _STARTING.search(line):
+            follower.start_step(match[1])
+        elif match := _COMPLETED.search(line):
+            follower.end_step(match[1])
 
     try:
         yield on_pants_line
@@ -188,20 +188,7 @@ def parse_build_error(what: str, output: str, targets: str = "") -> BuildError:
         what: a description of the build, for the message.
         targets: the targets that were built, if `what` is more than their names.
     """
-    message = ""
-    hint = ""
-    in_message = False
-    for line in output.splitlines():
-        if found := _ERROR.match(line):
-            message = found.group(1)
-            hint = ""
-            in_message = True
-        elif line.startswith("  ") and in_message:
-            message += f"\n{line.rstrip()}"
-        else:
-            in_message = False
-            if line.startswith("hint: ") and message:
-                hint = line.removeprefix("hint: ")
+    message, hint = _last_step_error(output)
     if message:
         return BuildError(message, hints.for_failure(message, hint))
     if missing := _MISSING.search(output):
@@ -216,11 +203,31 @@ def parse_build_error(what: str, output: str, targets: str = "") -> BuildError:
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     lines = [line for line in lines if "--print-stacktrace" not in line]
     reason = next((line for line in reversed(lines) if _RAISED.match(line)), "")
+    last_line = lines[-1] if lines else "no reason given"
     return BuildError(
-        f"{what} could not be built: {reason or (lines[-1] if lines else 'no reason given')}",
+        f"{what} could not be built: {reason or last_line}",
         "see the full output",
         command=f"./pants package {targets or what}",
     )
+
+
+def _last_step_error(output: str) -> tuple[str, str]:
+    """Return the last `error: ` message with its indented lines, and the `hint: ` after it."""
+    message = ""
+    hint = ""
+    in_message = False
+    for line in output.splitlines():
+        if match := _ERROR.match(line):
+            message = match.group(1)
+            hint = ""
+            in_message = True
+        elif line.startswith("  ") and in_message:
+            message += f"\n{line.rstrip()}"
+        else:
+            in_message = False
+            if line.startswith("hint: ") and message:
+                hint = line.removeprefix("hint: ")
+    return message, hint
 
 
 def _no_target(target: str, output: str) -> BuildError:

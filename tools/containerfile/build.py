@@ -79,6 +79,7 @@ class Build:
         return self._built[index]
 
     def _named(self, name: str, index: int) -> Stage:
+        """Return the stage before `index` that has this name, or else the image of that name."""
         earlier = self._plan.find(name, index)
         return self.outside(name) if earlier is None else self._stage(earlier)
 
@@ -86,7 +87,7 @@ class Build:
         if name == "scratch":
             return image_of()
         if name == system.NAME:
-            trees = [path for each in self._inputs.values() for path in each.glob("root.tar")]
+            trees = [path for folder in self._inputs.values() for path in folder.glob("root.tar")]
             if len(trees) != 1:
                 raise ContainerfileError(
                     f"{name} needs one root tree among the target's dependencies",
@@ -116,8 +117,9 @@ class Build:
         """Return the files that `--from=NAME` refers to."""
         if not name:
             return self._context
-        folder = self._inputs.get(name) if self._plan.find(name, index) is None else None
-        if folder and not (folder / "image.tar").exists():
+        is_stage = self._plan.find(name, index) is not None
+        folder = None if is_stage else self._inputs.get(name)
+        if folder and not (folder / "image.tar").exists():  # A dependency that is no image.
             return _context(folder, self._executables)
         return self._named(name, index).tree
 
@@ -125,12 +127,14 @@ class Build:
         self._log(f"{instruction.where}: {instruction}")
         tree = None
         if instruction.name == "ARG":
+            # `ARG NAME` without a default takes the value from before the first FROM.
             inherited = {
-                n: v for n, v in self._plan.arguments.items() if n in instruction.text.split()
+                name: value
+                for name, value in self._plan.arguments.items()
+                if name in instruction.text.split()
             }
-            stage.arguments |= plan.declared(
-                instruction, stage.variables, inherited | {**self._given}
-            )
+            given = {**inherited, **self._given}
+            stage.arguments |= plan.declared(instruction, stage.variables, given)
             return
         if instruction.name in ("ADD", "COPY"):
             source = self._files(stage.expand(instruction.flag("from")), index)

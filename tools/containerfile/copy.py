@@ -26,6 +26,8 @@ _DECOMPRESS: Mapping[bytes, Callable[[bytes], bytes]] = {
     b"BZh": bz2.decompress,
     b"\xfd7zXZ\0": lzma.decompress,
 }
+_TAR_MAGIC = b"ustar"
+_TAR_MAGIC_OFFSET = 257
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +50,9 @@ class _Writer:
 
     def make_directory(self, path: str) -> str:
         real = self.resolve(path)
-        for each in reversed([real, *parents(real)]):
-            if each not in self.tree:
-                self.tree[each] = self._owned(directory(each, ""))
+        for folder in reversed([real, *parents(real)]):
+            if folder not in self.tree:
+                self.tree[folder] = self._owned(directory(folder, ""))
         if not self.is_directory(real):
             raise ContainerfileError(f"/{path} is not a directory")
         return real
@@ -89,19 +91,19 @@ def copy(stage: Stage, instruction: Instruction, source: Mapping[str, Node], scr
     writer = _Writer(dict(stage.tree), _owner(stage, instruction), _mode(stage, instruction))
     target = stage.expand(last)
     destination = stage.absolute(target)
-    into = posixpath.basename(target) in ("", ".") or writer.is_directory(destination)
-    found = [each for word in patterns for each in _sources(stage, instruction, word, source)]
-    if not found:
+    is_into_directory = posixpath.basename(target) in ("", ".") or writer.is_directory(destination)
+    sources = [entry for word in patterns for entry in _sources(stage, instruction, word, source)]
+    if not sources:
         raise _missing(" ".join(patterns), instruction)
-    if len(found) > 1 and not into:
+    if len(sources) > 1 and not is_into_directory:
         raise ContainerfileError(f"with several sources, {target} must end with /")
-    for name, node in found:
+    for name, node in sources:
         if node.kind is Kind.DIRECTORY:
             writer.put_contents(source, node.path, destination)
         elif instruction.name == "ADD" and (unpacked := _unpacked(node, scratch)):
             writer.put_contents(unpacked, "", destination)
         else:
-            path = posixpath.join(destination, name) if into else destination
+            path = posixpath.join(destination, name) if is_into_directory else destination
             writer.put(replace(node, target=""), path)
     return writer.tree
 
@@ -118,7 +120,8 @@ def workdir(stage: Stage, instruction: Instruction) -> Tree:
 def user(stage: Stage) -> tuple[int, int]:
     """Return the UID and GID that USER has selected. Raises ContainerfileError."""
     name, _, group = (stage.settings.get("User") or "0").partition(":")
-    primary = "".join(stage.account("passwd", name)[3:4])
+    account = stage.account("passwd", name)  # NAME:PASSWORD:UID:GID:...
+    primary = account[3] if account else ""
     return stage.numeric_id("passwd", name), stage.numeric_id("group", group or primary or "0")
 
 
@@ -127,7 +130,8 @@ def _owner(stage: Stage, instruction: Instruction) -> tuple[int, int] | None:
     if not name and not group:
         return None
     uid = stage.numeric_id("passwd", name or "0")
-    return uid, stage.numeric_id("group", group) if group else uid
+    gid = stage.numeric_id("group", group) if group else uid
+    return uid, gid
 
 
 def _mode(stage: Stage, instruction: Instruction) -> int | None:
@@ -156,17 +160,22 @@ def _sources(
     path = layers.normalized(text)
     paths = [path]
     if real_path(source, path) not in source and re.search(r"[*?[]", path):
-        literal = re.split(r"[*?[]", path)[0].rpartition("/")[0]
-        real = posixpath.join(
-            real_path(source, literal) or literal, path[len(literal) :].lstrip("/")
-        )
-        # Unlike in an ignore file, `**` also matches a part of a name here.
-        pattern = compile_pattern(re.sub(r"\*\*(?=[^/])", "**/*", real))
-        paths = sorted(filter(pattern.fullmatch, source.keys() - {""}))
-    nodes = [(each, source.get(real_path(source, each) or each)) for each in paths]
+        paths = _glob(source, path)
+    nodes = [(matched, source.get(real_path(source, matched) or matched)) for matched in paths]
     if any(node is None for _, node in nodes):
         raise _missing(text, instruction)
-    yield from ((posixpath.basename(each), node) for each, node in nodes if node)
+    yield from ((posixpath.basename(matched), node) for matched, node in nodes if node)
+
+
+def _glob(source: Mapping[str, Node], pattern: str) -> list[str]:
+    """Return the paths that match a pattern. Symlinks before its first wildcard are followed."""
+    before_wildcard = re.split(r"[*?[]", pattern)[0]
+    folder = before_wildcard.rpartition("/")[0]
+    rest = pattern[len(folder) :].lstrip("/")
+    resolved = posixpath.join(real_path(source, folder) or folder, rest)
+    # Unlike in an ignore file, `**` also matches a part of a name here.
+    regex = compile_pattern(re.sub(r"\*\*(?=[^/])", "**/*", resolved))
+    return sorted(filter(regex.fullmatch, source.keys() - {""}))
 
 
 def _missing(text: str, instruction: Instruction) -> ContainerfileError:
@@ -188,7 +197,7 @@ def _unpacked(node: Node, scratch: Path) -> Tree | None:
             except (OSError, EOFError, ValueError, lzma.LZMAError, zlib.error) as error:
                 raise ContainerfileError(f"{node.path} is damaged: {error}") from error
             break
-    if data[257:262] != b"ustar":
+    if not data.startswith(_TAR_MAGIC, _TAR_MAGIC_OFFSET):
         return None
     path = scratch / f"{node.blob.sha256}.added"
     path.write_bytes(data)

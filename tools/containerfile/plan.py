@@ -35,21 +35,24 @@ class ContainerfilePlan:
 
     def find(self, name: str, before: int) -> int | None:
         """Return the index of an earlier stage, by its name or number."""
-        names = ((str(index), stage.name) for index, stage in enumerate(self.stages[:before]))
-        return next((at for at, each in enumerate(names) if name and name.lower() in each), None)
+        for index, stage in enumerate(self.stages[:before]):
+            if name and name.lower() in (str(index), stage.name):
+                return index
+        return None
 
 
 def declared(
     instruction: Instruction, variables: Mapping[str, str], given: Mapping[str, str]
 ) -> dict[str, str]:
     """Return the variables that an ARG sets. A value in `given` overrides the default."""
-    found = {}
-    for name, has_default, default in (w.partition("=") for w in words.split(instruction.text)):
+    values = {}
+    for word in words.split(instruction.text):
+        name, has_default, default = word.partition("=")
         if name in given:
-            found[name] = given[name]
+            values[name] = given[name]
         elif has_default:
-            found[name] = words.expand(default, {**variables, **found})
-    return found
+            values[name] = words.expand(default, {**variables, **values})
+    return values
 
 
 def plan(
@@ -70,7 +73,7 @@ def plan(
                 raise ContainerfileError(f"{instruction.name} comes before the first FROM")
     if not stages:
         raise ContainerfileError(f"{name} has no FROM instruction")
-    texts = (each.text for each in instructions if each.name == "ARG")
+    texts = (line.text for line in instructions if line.name == "ARG")
     known = {word.partition("=")[0] for text in texts for word in words.split(text)}
     if unknown := sorted(given.keys() - known):
         raise ContainerfileError(f"{name} has no ARG {unknown[0]}", "remove it from build_args")
@@ -81,7 +84,8 @@ def _stage(
     instruction: Instruction, arguments: Mapping[str, str], earlier: Sequence[StagePlan]
 ) -> StagePlan:
     base, *rest = (words.expand(word, arguments) for word in words.split(instruction.text))
-    if not base or (rest and (len(rest) != 2 or rest[0].upper() != "AS")):
+    is_named = len(rest) == 2 and rest[0].upper() == "AS"
+    if not base or (rest and not is_named):
         raise ContainerfileError("expected FROM IMAGE, or FROM IMAGE AS NAME")
     if words.expand(instruction.flag("platform"), arguments) not in ("", "linux/amd64"):
         raise ContainerfileError("the only supported platform is linux/amd64")

@@ -48,18 +48,20 @@ def pull_all(spec: Spec, store: Path, log: Log) -> None:
 def _named_images(
     stages: plan.ContainerfilePlan, given: Mapping[str, str]
 ) -> Iterator[tuple[str, str]]:
+    """Yield `FILE:LINE` and the name of each image with a digest in FROM, --from or --mount."""
     for stage in stages.stages:
         names = [(stage.where, stage.base)]
         variables = dict(stages.arguments)
-        for each in stage.instructions:
+        for instruction in stage.instructions:
             # A variable of the base image is not known yet. The build reports what that breaks.
             with suppress(ContainerfileError):
-                if each.name == "ARG":
-                    variables |= plan.declared(each, variables, given)
-                for flag, value in each.flags:
+                if instruction.name == "ARG":
+                    variables |= plan.declared(instruction, variables, given)
+                for flag, value in instruction.flags:
                     options = f"{flag}={words.expand(value, variables)}".removeprefix("mount=")
-                    names += [(each.where, n) for n in re.findall(r"(?:^|,)from=([^,]+)", options)]
-        yield from (entry for entry in names if "@" in entry[1])
+                    sources = re.findall(r"(?:^|,)from=([^,]+)", options)
+                    names += [(instruction.where, source) for source in sources]
+        yield from ((where, name) for where, name in names if "@" in name)
 
 
 def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
@@ -90,14 +92,14 @@ def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
 def _download(registry: Registry, pinned: Pinned, scratch: Path) -> oci.Image:
     manifest = _manifest(registry, f"sha256:{pinned.sha256}")
     if "manifests" in manifest:
-        fitting = [each for each in manifest["manifests"] if _fits(each.get("platform", {}))]
+        fitting = [entry for entry in manifest["manifests"] if _fits(entry.get("platform", {}))]
         if not fitting:
             raise ContainerfileError(f"{pinned} has no image for linux/amd64")
         manifest = _manifest(registry, fitting[0]["digest"])
     config = _blob(registry, manifest["config"], scratch).read()
     if not _fits(json.loads(config)):
         raise ContainerfileError(f"{pinned} is not an image for linux/amd64")
-    stored = [_blob(registry, each, scratch) for each in manifest["layers"]]
+    stored = [_blob(registry, entry, scratch) for entry in manifest["layers"]]
     return oci.assemble(config, stored, scratch)
 
 
@@ -120,7 +122,7 @@ def _blob(registry: Registry, entry: Mapping[str, Any], scratch: Path) -> Blob:
         for chunk in Downloader().download(registry, f"blobs/{digest}", digest):
             out.write(chunk)
             if out.tell() > entry["size"]:
-                break
+                break  # The digest will not match.
     blob = Blob.of_file(path)
     _verify(blob.sha256, digest)
     return blob
@@ -132,8 +134,8 @@ def _hex(digest: str) -> str:
     return match[1]
 
 
-def _verify(found: str, digest: str) -> None:
-    if found != _hex(digest):
+def _verify(sha256: str, digest: str) -> None:
+    if sha256 != _hex(digest):
         raise ContainerfileError(
             f"the registry's copy of {digest} has another digest",
             "the registry or a proxy has damaged it",

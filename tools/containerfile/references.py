@@ -41,7 +41,8 @@ def pinned(text: str) -> Pinned:
             command=f"skopeo inspect --format '{{{{.Digest}}}}' docker://{name}",
         )
     host, slash, path = match["name"].partition("/")
-    if not slash or not (host == "localhost" or "." in host or ":" in host):
+    looks_like_host = host == "localhost" or "." in host or ":" in host
+    if not slash or not looks_like_host:
         host = "docker.io"
         path = match["name"]
     if host == "docker.io" and "/" not in path:

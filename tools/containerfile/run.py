@@ -46,8 +46,11 @@ def mounts(
     """Return the mounts of an instruction. `source` returns the files that `from=` names."""
     if instruction.flag("network") not in ("", "default", "none"):
         raise ContainerfileError("RUN cannot use the host's network, because the build is hermetic")
-    found = []
-    for options in (mount_options(stage, v) for name, v in instruction.flags if name == "mount"):
+    mounted = []
+    for flag, value in instruction.flags:
+        if flag != "mount":
+            continue
+        options = mount_options(stage, value)
         kind = options.get("type", "bind")
         files = layers.empty()
         top = ""
@@ -68,8 +71,8 @@ def mounts(
         for path in (top, *layers.below(files, top)):
             inner = layers.normalized(f"content/{path[len(top) :]}")
             tree[inner] = replace(files[path], path=inner)
-        found.append(Mount(stage.absolute(options["target"]), tree))
-    return found
+        mounted.append(Mount(stage.absolute(options["target"]), tree))
+    return mounted
 
 
 def mount_options(stage: Stage, flag: str) -> dict[str, str]:
@@ -105,7 +108,7 @@ class Runner:
             target = _add_mount_point(tree, mount.target, mount.tree["content"].kind)
             binds.append((f"{work}/{number}/content", target))
         workspace.write(tree)
-        uid, gid = user = copy.user(stage)
+        uid, gid = copy.user(stage)
         config = {
             "argv": argv,
             "root": str(workspace.root),
@@ -120,7 +123,8 @@ class Runner:
         (work / "config.json").write_text(json.dumps(config))
         self._launch(work / "config.json", instruction)
         chowned = json.loads((work / "owners.json").read_text())
-        result = workspace.read(user, {inode: (ids[0], ids[1]) for inode, ids in chowned})
+        result = workspace.read((uid, gid), {inode: (ids[0], ids[1]) for inode, ids in chowned})
+        # Remove the mount points that were added above, unless the command has used them.
         for path in sorted(tree.keys() - stage.tree.keys(), reverse=True):
             unchanged = layers.signature(result.get(path)) == layers.signature(tree[path])
             if unchanged and not layers.below(result, path):
@@ -130,7 +134,7 @@ class Runner:
     def _open(self) -> Workspace:
         if self._workspace is None:
             try:
-                launcher.become(0, 0)
+                launcher.become(uid=0, gid=0)
             except enter.SetupError as error:
                 raise ContainerfileError(
                     str(error), "RUN needs user namespaces", command="./strake doctor"
@@ -161,7 +165,7 @@ class Runner:
 
 def script_of(instruction: Instruction) -> str:
     """Return the command with its here-documents, as a shell reads them."""
-    documents = (f"{each.text}{each.name}" for each in instruction.heredocs)
+    documents = (f"{heredoc.text}{heredoc.name}" for heredoc in instruction.heredocs)
     return "\n".join((instruction.text, *documents))
 
 
@@ -189,7 +193,9 @@ def _add_mount_point(tree: Tree, path: str, kind: Kind) -> str:
 
 
 def _environment(stage: Stage, uid: int) -> dict[str, str]:
-    home = "".join(stage.account("passwd", str(uid))[5:6]) or ("/" if uid else "/root")
+    account = stage.account("passwd", str(uid))  # NAME:PASSWORD:UID:GID:COMMENT:HOME:SHELL
+    listed_home = account[5] if len(account) > 5 else ""
+    home = listed_home or ("/root" if uid == 0 else "/")
     # Bytecode that Python writes on import contains the time of its source.
     fixed = {"HOME": home, "PYTHONDONTWRITEBYTECODE": "1", "SOURCE_DATE_EPOCH": str(layers.EPOCH)}
     return fixed | stage.variables

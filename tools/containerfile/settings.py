@@ -11,6 +11,7 @@ from tools.containerfile.stage import Stage
 from tools.containerfile.syntax import Instruction, json_form
 
 _PORTS = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(tcp|udp|sctp))?")
+_MAX_PORT = 65535
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _NANOSECONDS = {"ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 
@@ -22,6 +23,7 @@ def command_line(stage: Stage, text: str) -> list[str]:
 
 
 def _pairs(stage: Stage, instruction: Instruction) -> dict[str, str]:
+    """Parse `NAME=VALUE ...`, or the older form `NAME VALUE`."""
     first, *others = words.split(instruction.text)
     if "=" not in first and others:
         return {stage.expand(first): stage.expand(instruction.text[len(first) :].strip())}
@@ -60,11 +62,18 @@ def _shell(stage: Stage, instruction: Instruction) -> None:
 
 def _expose(stage: Stage, instruction: Instruction) -> None:
     for word in stage.expand(instruction.text).lower().split():
-        match = _PORTS.fullmatch(word)
-        if match is None or not 0 < int(match[1]) <= int(match[2] or match[1]) < 1 << 16:
-            raise ContainerfileError(f"{word} is not a port", "write 80, 53/udp or 8000-8009")
-        ports = range(int(match[1]), int(match[2] or match[1]) + 1)
-        _extend(stage, "ExposedPorts", {f"{port}/{match[3] or 'tcp'}": {} for port in ports})
+        ports, protocol = _port_range(word)
+        _extend(stage, "ExposedPorts", {f"{port}/{protocol}": {} for port in ports})
+
+
+def _port_range(word: str) -> tuple[range, str]:
+    """Return the ports and the protocol of a word such as `8000-8009/udp`."""
+    if match := _PORTS.fullmatch(word):
+        first = int(match[1])
+        last = int(match[2] or match[1])
+        if 0 < first <= last <= _MAX_PORT:
+            return range(first, last + 1), match[3] or "tcp"
+    raise ContainerfileError(f"{word} is not a port", "write 80, 53/udp or 8000-8009")
 
 
 def _volume(stage: Stage, instruction: Instruction) -> None:
@@ -73,21 +82,28 @@ def _volume(stage: Stage, instruction: Instruction) -> None:
 
 
 def _healthcheck(stage: Stage, instruction: Instruction) -> None:
-    kind, command = (*instruction.text.split(None, 1), "")[:2]
-    if (kind.upper(), bool(command)) not in (("CMD", True), ("NONE", False)):
+    kind, *rest = instruction.text.split(maxsplit=1)
+    if kind.upper() == "CMD" and rest:
+        (command,) = rest
+        listed = json_form(command)
+        test = ["CMD", *listed] if listed else ["CMD-SHELL", command]
+    elif kind.upper() == "NONE" and not rest:
+        test = ["NONE"]
+    else:
         raise ContainerfileError("HEALTHCHECK needs CMD and a command, or NONE")
-    listed = json_form(command)
-    test = ["CMD", *listed] if listed else ["CMD-SHELL", command] if command else ["NONE"]
     check: dict[str, object] = {"Test": test}
     for name, value in instruction.flags:
-        check[name.title().replace("-", "")] = _quantity(name, value)
+        key = name.title().replace("-", "")  # start-period becomes StartPeriod.
+        check[key] = _quantity(name, value)
     stage.settings["Healthcheck"] = check
 
 
 def _quantity(flag: str, value: str) -> int:
+    """Return the number of retries, or for any other flag a duration in nanoseconds."""
     if flag == "retries" and value.isdecimal():
         return int(value)
-    if flag == "retries" or not value or _DURATION.sub("", value):
+    is_duration = value and not _DURATION.sub("", value)
+    if flag == "retries" or not is_duration:
         example = "3" if flag == "retries" else "1m30s"
         raise ContainerfileError(f"--{flag}={value} is not valid", f"write --{flag}={example}")
     return sum(int(float(count) * _NANOSECONDS[unit]) for count, unit in _DURATION.findall(value))
@@ -99,10 +115,10 @@ INSTRUCTIONS: Mapping[str, Callable[[Stage, Instruction], None]] = {
     "ENV": _env,
     "EXPOSE": _expose,
     "HEALTHCHECK": _healthcheck,
-    "LABEL": lambda stage, each: _extend(stage, "Labels", _pairs(stage, each)),
-    "MAINTAINER": lambda stage, each: _extend(stage, "Labels", {"maintainer": each.text}),
+    "LABEL": lambda stage, line: _extend(stage, "Labels", _pairs(stage, line)),
+    "MAINTAINER": lambda stage, line: _extend(stage, "Labels", {"maintainer": line.text}),
     "SHELL": _shell,
-    "STOPSIGNAL": lambda stage, each: stage.settings.update(StopSignal=stage.expand(each.text)),
-    "USER": lambda stage, each: stage.settings.update(User=stage.expand(each.text)),
+    "STOPSIGNAL": lambda stage, line: stage.settings.update(StopSignal=stage.expand(line.text)),
+    "USER": lambda stage, line: stage.settings.update(User=stage.expand(line.text)),
     "VOLUME": _volume,
 }

@@ -66,7 +66,8 @@ def main(program: Callable[[Spec, Path, Log], None]) -> None:
     spec = Spec(**json.loads(options.spec.read_text()))
     logs = options.store / "log"
     logs.mkdir(parents=True, exist_ok=True)
-    with (logs / f"{spec.name.replace('/', '.').replace(':', '-')}.log").open("w", 1) as file:
+    log_name = spec.name.replace("/", ".").replace(":", "-")
+    with (logs / f"{log_name}.log").open("w", buffering=1) as file:
 
         def log(line: str) -> None:
             print(line, flush=True)

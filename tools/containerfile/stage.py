@@ -26,7 +26,7 @@ def image_of(*stack: Blob) -> oci.Image:
         "architecture": "amd64",
         "os": "linux",
         "config": {"Env": [f"PATH={PATH}"]},
-        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{each.sha256}" for each in stack]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{layer.sha256}" for layer in stack]},
         "history": [{"created": CREATED} for _ in stack],
     }
     return oci.Image(oci.encode(config), stack)
@@ -74,7 +74,8 @@ class Stage:
     @property
     def environment(self) -> dict[str, str]:
         """The variables of the image."""
-        return {key: value for key, _, value in (e.partition("=") for e in self._get("Env", []))}
+        entries = (entry.partition("=") for entry in self._get("Env", []))
+        return {key: value for key, _, value in entries}
 
     @property
     def variables(self) -> dict[str, str]:
@@ -98,15 +99,19 @@ class Stage:
         """Return the fields of a name or ID in /etc/passwd or /etc/group, or an empty list."""
         path = real_path(self.tree, f"etc/{table}")
         text = content(self.tree, path).decode("utf-8", "replace") if path in self.tree else ""
+        # In both files, a line starts with NAME:PASSWORD:ID.
         rows = (line.split(":") for line in text.splitlines())
         return next((row for row in rows if len(row) > 3 and name in (row[0], row[2])), [])
 
     def numeric_id(self, table: str, name: str) -> int:
         """Return the ID of a user or group. Raises ContainerfileError if it is unknown."""
-        text = name if name.isdecimal() else "".join(self.account(table, name)[2:3])
+        if name.isdecimal():
+            return int(name)
+        account = self.account(table, name)
+        text = account[2] if account else ""
         if not text.isdecimal() and name != "root":
             raise ContainerfileError(f"/etc/{table} has no entry {name}", "use a numeric ID")
-        return int(text or 0)
+        return int(text or 0)  # root is 0 even without an entry.
 
     def commit(self, tree: Mapping[str, Node], where: str, path: Path) -> bool:
         """Add the layer that leads to `tree`, stored at `path`. Return False if there is none."""
@@ -130,7 +135,7 @@ class Stage:
         if not self._history:
             return self._base
         history = self._config.get("history") or [{} for _ in self._base.layers]
-        digests = [f"sha256:{each.sha256}" for each in self._layers]
+        digests = [f"sha256:{layer.sha256}" for layer in self._layers]
         config = self._config | {
             "config": self.settings,
             "created": CREATED,

@@ -117,9 +117,9 @@ def save(
         return mirrors.choose(store, env), Transport(settings.network(store, env))
 
     def archive_from_store(package: LockedPackage) -> bool:
-        return stores.has_package(target(package), package) or _share(
-            package, stores.blob_path(store, package.sha256), target(package)
-        )
+        if stores.has_package(target(package), package):
+            return True
+        return _share(package, stores.blob_path(store, package.sha256), target(package))
 
     if isinstance(repository.directory, BucketPath):
         return _upload(packages.values(), needed, repository.directory, store, connect, progress)
@@ -127,9 +127,8 @@ def save(
         for package in packages.values():
             repository.make_directory(target(package).parent)
     with ThreadPoolExecutor(fetch.WORKERS, "archive") as pool:
-        is_archived = dict(
-            zip(packages, pool.map(archive_from_store, packages.values()), strict=True)
-        )
+        outcomes = pool.map(archive_from_store, packages.values())
+        is_archived = dict(zip(packages, outcomes, strict=True))
     lacking = [package for package in needed if not is_archived[package.sha256]]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, target, connect, progress)
@@ -145,6 +144,7 @@ def _upload(
     progress: fetch.ProgressCallback | None,
 ) -> tuple[LockedPackage, ...]:
     """Like `save`, for a bucket. Downloads pass through the store."""
+    archived = _in_bucket(repository)  # `upload` adds to it.
 
     def blob(package: LockedPackage) -> Path:
         return stores.blob_path(store, package.sha256)
@@ -155,13 +155,15 @@ def _upload(
             contents.transfer(blob(package), target, package.sha256, package.size)
             archived.add((package.sha256, package.size))
 
-    archived = _in_bucket(repository)
-    lacking = [package for package in needed if (package.sha256, package.size) not in archived]
+    def is_archived(package: LockedPackage) -> bool:
+        return (package.sha256, package.size) in archived
+
+    lacking = [package for package in needed if not is_archived(package)]
     with suppress(MirrorError):
         fetch.fetch_available(lacking, blob, connect, progress)
-    new = [package for package in packages if (package.sha256, package.size) not in archived]
+    new = [package for package in packages if not is_archived(package)]
     in_parallel(upload, new, TRANSFERS)
-    return tuple(package for package in lacking if (package.sha256, package.size) not in archived)
+    return tuple(package for package in lacking if not is_archived(package))
 
 
 def _in_bucket(repository: BucketPath) -> set[tuple[str, int]]:

@@ -66,8 +66,8 @@ class Result:
 def channels_with(repository: Repository, version: Version) -> list[str]:
     """Return the channels that offer a version."""
     state = repository.state()
-    found = [(name, state.channel(name)) for name in state.channel_names()] if state else []
-    return [name for name, channel in found if channel and channel.offer(version)]
+    channels = [(name, state.channel(name)) for name in state.channel_names()] if state else []
+    return [name for name, channel in channels if channel and channel.offer(version)]
 
 
 def write(
@@ -115,48 +115,50 @@ def write(
         archive, private_keys = own.source_tree(clone, release.brand, name)
         offering = channels_with(repository, manifest.version)
         channel = (offering or withdrawn.channels_of(repository.state(), manifest.version))[0]
-        made = {
+        own_files = {
             f"{name}.tar.gz": archive,
             "kernel/config": own.kernel_config(repository, channel, manifest),
         }
         for shard in range(256):
             out.make_directory(directory / "sha256" / f"{shard:02x}")
         with locks.held(directory, busy=busy):
-            found = collect(clone.root, brand, directory, network)
+            collected = collect(clone.root, brand, directory, network)
             wheels = own.python_packages(repository, channel, manifest)
             of_python, gaps = _python_sources(wheels, earlier or directory, network)
-            made |= of_python
-            found = replace(found, gaps=(*found.gaps, *gaps))
-            index = _index(release, made, found)
-            if found.gaps and not accept_gaps:
-                return Result(index, found.gaps, None, private_keys)
-            for data in made.values():
+            own_files |= of_python
+            collected = replace(collected, gaps=(*collected.gaps, *gaps))
+            index = _index(release, own_files, collected)
+            if collected.gaps and not accept_gaps:
+                return Result(index, collected.gaps, None, private_keys)
+            for data in own_files.values():
                 out.replace(directory / content_path(hashlib.sha256(data).hexdigest()), data)
             title = f"Source code of {brand.pretty_name(manifest.version)}"
-            _link(out, target, index, _page(title, index, found.gaps))
-    return Result(index, found.gaps, target, private_keys)
+            _link(out, target, index, _page(title, index, collected.gaps))
+    return Result(index, collected.gaps, target, private_keys)
 
 
 def _python_sources(
     wheels: Sequence[tuple[str, str]], directory: Path, network: Network
 ) -> tuple[dict[str, bytes], list[Gap]]:
     """Return the source distributions by their paths in a release's folder, and the gaps."""
-    found: dict[str, bytes] = {}
+    by_path: dict[str, bytes] = {}
     gaps = []
     for name, version in wheels:
         folder = f"python/{name}_{version}/"
         network.note(f"getting the source of {name} {version}")
         try:
             file, data = _collected(directory, folder) or sdists.download(name, version)
-            found[folder + file] = data
+            by_path[folder + file] = data
         except sdists.NoSdistError as error:
             gaps.append(Gap(f"Python package {name} {version}", "", error.message))
-    return found, gaps
+    return by_path, gaps
 
 
 def _collected(directory: Path, folder: str) -> tuple[str, bytes] | None:
     """Return the name and the content of the file that any release has in a folder."""
-    for release in sorted(directory.iterdir(), key=str, reverse=True) if directory.is_dir() else ():
+    if not directory.is_dir():
+        return None
+    for release in sorted(directory.iterdir(), key=str, reverse=True):
         with suppress(OSError, ValueError, KeyError, TypeError):
             for row in json.loads((release / INDEX).read_bytes())["files"]:
                 if row["path"].startswith(folder):
@@ -180,7 +182,8 @@ def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> Non
         blob = directory / content_path(row["sha256"])
         contents.transfer(local / row["path"], blob, row["sha256"], row["size"])
         # A copy would inherit the blob's cache policy, and only Debian's names never change.
-        source = blob if "source" in row else local / row["path"]
+        is_from_debian = "source" in row
+        source = blob if is_from_debian else local / row["path"]
         contents.transfer(source, target / row["path"], row["sha256"], row["size"])
 
     out.replace(target / INDEX, (local / INDEX).read_bytes())  # It claims the folder.
@@ -189,9 +192,13 @@ def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> Non
         out.replace(target / name, (local / name).read_bytes())
 
 
-def _check_replaceable(target: Path, manifest: str) -> None:
+def _check_replaceable(target: Path, manifest_digest: str) -> None:
+    """Raise SourcesError if `target` exists, unless it has the sources of this very release."""
     try:
-        if not target.exists() or json.loads((target / INDEX).read_bytes())["manifest"] == manifest:
+        if (
+            not target.exists()
+            or json.loads((target / INDEX).read_bytes())["manifest"] == manifest_digest
+        ):
             return
     except OSError, ValueError, KeyError, TypeError:
         pass
@@ -202,11 +209,11 @@ def _check_replaceable(target: Path, manifest: str) -> None:
 
 
 def _index(
-    release: PublishedRelease, made: Mapping[str, bytes], found: Collection
+    release: PublishedRelease, own_files: Mapping[str, bytes], collected: Collection
 ) -> dict[str, Any]:
     rows = [
         {"path": path, "sha256": hashlib.sha256(data).hexdigest(), "size": len(data)}
-        for path, data in made.items()
+        for path, data in own_files.items()
     ]
     rows += [
         {
@@ -216,7 +223,7 @@ def _index(
             "source": source.name,
             "source_version": source.version,
         }
-        for source, listed in found.files.items()
+        for source, listed in collected.files.items()
         for file in listed
     ]
     return {
@@ -224,8 +231,8 @@ def _index(
         "release": str(release.manifest.version),
         "manifest": release.manifest.digest,
         "commit": release.commit,
-        "complete": not found.gaps,
-        "gaps": [asdict(gap) for gap in found.gaps],
+        "complete": not collected.gaps,
+        "gaps": [asdict(gap) for gap in collected.gaps],
         "files": rows,
     }
 
@@ -236,7 +243,8 @@ def _page(title: str, index: Mapping[str, Any], gaps: tuple[Gap, ...]) -> str:
 
 def _link(out: Store, target: Path, index: Mapping[str, Any], page: str) -> None:
     """Build the release's directory under a hidden name, and then rename it."""
-    new, old = (target.with_name(f".{target.name}.{end}") for end in ("new", "old"))
+    new = target.with_name(f".{target.name}.new")
+    old = target.with_name(f".{target.name}.old")
     for leftover in (new, old):
         shutil.rmtree(leftover, ignore_errors=True)
     for row in index["files"]:

@@ -74,10 +74,11 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
     gaps: list[Gap] = []
     for architecture in debian_architectures(brand):
-        found, unknown = _locked(root, brand, architecture, catalogue)
-        wanted |= {source: wanted.get(source) or files for source, files in found.items()}
+        locked, unknown = _locked(root, brand, architecture, catalogue)
+        wanted |= {source: wanted.get(source) or files for source, files in locked.items()}
         gaps += unknown
-    size = sum(file.size for file in {file for files in wanted.values() for file in files})
+    distinct_files = {file for files in wanted.values() for file in files}
+    size = sum(file.size for file in distinct_files)
     network.note(f"getting {counted(len(wanted), 'source package')}, {megabytes(size)}")
     absent = _download(wanted, pool, network)
 
@@ -97,7 +98,11 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     absent |= _download(moved, pool, network)
     wanted |= moved
     for source, files in wanted.items():
-        gaps += [Gap(str(source), f.name, absent[f.sha256]) for f in files if f.sha256 in absent]
+        gaps += [
+            Gap(str(source), file.name, absent[file.sha256])
+            for file in files
+            if file.sha256 in absent
+        ]
         if not files:
             gaps.append(Gap(str(source), "", "the mirror does not list this version"))
     present = {
@@ -129,7 +134,8 @@ def _locked(
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
     gaps = []
     paths = [commands.lock_path(root, architecture), lock_path(brand, architecture)]
-    paths += [brand.directory / module_lock.FILE] if architecture == lock.NATIVE else []
+    if architecture == lock.NATIVE:
+        paths.append(brand.directory / module_lock.FILE)
     for path in paths:
         if not path.exists():
             continue
@@ -143,7 +149,11 @@ def _locked(
             controls = catalogue().for_architecture(architecture).available_controls(shipped)
             locked = source_lock.resolve(controls, locked, catalogue())
             reason = "the binary package is gone, so its sources are unknown"
-            gaps += [Gap(f"{p.name} {p.version}", "", reason) for p in shipped if p not in controls]
+            gaps += [
+                Gap(f"{package.name} {package.version}", "", reason)
+                for package in shipped
+                if package not in controls
+            ]
         for entry in locked.sources:
             if sets.intersection(entry.sets):
                 wanted[entry.source] = wanted.get(entry.source) or entry.files
@@ -153,7 +163,8 @@ def _locked(
 def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:
     """Download files into the pool. Return the reason for each failure, by the file's SHA-256."""
     for sha256 in sorted(_hashes(file for files in wanted.values() for file in files)):
-        if network.recover and not (path := pool / content_path(sha256)).exists():
+        path = pool / content_path(sha256)
+        if network.recover and not path.exists():
             network.recover(sha256, path)
     downloads = (file.download(source) for source, files in wanted.items() for file in files)
     return fetch.fetch_available(

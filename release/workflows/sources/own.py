@@ -36,11 +36,11 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
     audit's settings are left out: no build needs them, and a feed's URL may have a password.
     """
     out = io.BytesIO()
-    keys = []
-    kept = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
-    public = {each.secure_boot_key for each in kept if each.test}
+    private_keys = []
+    key_settings = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
+    test_keys = {settings.secure_boot_key for settings in key_settings if settings.test}
     with (
-        gzip.GzipFile("", "wb", 6, out, mtime=0) as compressed,
+        gzip.GzipFile(filename="", mode="wb", compresslevel=6, fileobj=out, mtime=0) as compressed,
         tarfile.open(
             fileobj=cast("IO[bytes]", compressed), mode="w", format=tarfile.GNU_FORMAT
         ) as tar,
@@ -50,23 +50,26 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
             path = tree.root / name
             info = tarfile.TarInfo(f"{prefix}/{name}")
             parts = Path(name).parts
-            owner = parts[2] if parts[:2] == BRANDS.parts and len(parts) > 3 else DEFAULT_BRAND
+            is_in_brands = parts[:2] == BRANDS.parts
+            # os/brands/NAME/FILE belongs to the brand NAME.
+            owner = parts[2] if is_in_brands and len(parts) > 3 else DEFAULT_BRAND
             if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
                 continue
             if Path(name) == BRANDS / owner / AUDIT_SETTINGS:
                 continue
             data = b"" if path.is_symlink() else path.read_bytes()
-            if parts[:2] == BRANDS.parts and path not in public and _PRIVATE_KEY.search(data):
-                keys.append(name)
+            if is_in_brands and path not in test_keys and _PRIVATE_KEY.search(data):
+                private_keys.append(name)
                 continue
             if path.is_symlink():
                 info.type = tarfile.SYMTYPE
                 info.linkname = os.readlink(path)
-            info.mode = 0o755 if path.lstat().st_mode & 0o100 else 0o644
+            is_executable = path.lstat().st_mode & 0o100
+            info.mode = 0o755 if is_executable else 0o644
             info.size = len(data)
             info.mtime = mtime
             tar.addfile(info, io.BytesIO(data))
-    return out.getvalue(), tuple(keys)
+    return out.getvalue(), tuple(private_keys)
 
 
 def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> bytes:
@@ -75,13 +78,14 @@ def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> b
     Raises:
         ReleaseError: the published file is damaged.
     """
-    by_kind = {each.kind: each for each in manifest.artifacts}
+    by_kind = {entry.kind: entry for entry in manifest.artifacts}
     artifact = by_kind.get("kernel-config") or by_kind["kernel-facts"]
     data = _published(repository, channel, manifest, artifact)
     if artifact.kind == "kernel-config":
         return data
     symbols = json.loads(data)["symbols"]
-    return "".join([_SET_OPTIONS, *(f"CONFIG_{k}={v}\n" for k, v in symbols.items())]).encode()
+    options = "".join(f"CONFIG_{name}={value}\n" for name, value in symbols.items())
+    return (_SET_OPTIONS + options).encode()
 
 
 def python_packages(
