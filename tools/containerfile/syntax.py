@@ -23,9 +23,12 @@ _NAMES = (
 )  # fmt: skip
 _CONTINUED = re.compile(r"\\[ \t]*$")
 _FLAG = re.compile(r"""--([\w-]+)(?:=((?:"[^"]*"|'[^']*'|\S)*))?(?:\s+|$)""")
+"""Captures the name and the value of `--NAME` or `--NAME=VALUE`. The value may have quotes."""
 _HEREDOC_OR_QUOTED = re.compile(
-    r"""(?<![^\s\d])<<(-?)(["']?)([A-Za-z_][\w.-]*)\2|\\.|"(?:\\.|[^"\\])*"|'[^']*'"""
+    r"""(?<![^\s\d])<<(?P<dash>-?)(?P<quote>["']?)(?P<name>[A-Za-z_][\w.-]*)(?P=quote)"""
+    r"""|\\.|"(?:\\.|[^"\\])*"|'[^']*'"""
 )
+"""Matches a marker such as `<<EOF`. Escapes and quoted text match too, to skip any `<<` in them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,23 +62,27 @@ class Instruction:
 def json_form(text: str) -> list[str] | None:
     """Return the arguments if they are written as a JSON array of strings."""
     try:
-        found = json.loads(text) if text.startswith("[") else None
+        parsed = json.loads(text) if text.startswith("[") else None
     except ValueError:
         return None
-    return found if isinstance(found, list) and all(isinstance(e, str) for e in found) else None
+    if isinstance(parsed, list) and all(isinstance(item, str) for item in parsed):
+        return parsed
+    return None
 
 
 def parse(text: str, name: str) -> list[Instruction]:
     """Parse the Containerfile `name`. Raises ContainerfileError."""
     if re.match(r"(#.*\n)*#\s*escape\s*=\s*`", text):
         raise ContainerfileError(f"{name}: the escape directive is not supported", "use \\")
+    # `_joined` and `_heredoc` take the further lines of an instruction from this same iterator.
     lines = enumerate(text.split("\n"), 1)
-    found = []
+    instructions = []
     for number, line in lines:
         if not _is_blank(line):
-            with located(where := f"{name}:{number}"):
-                found.append(_instruction(where, _joined(line, lines).strip(), lines))
-    return found
+            where = f"{name}:{number}"
+            with located(where):
+                instructions.append(_instruction(where, _joined(line, lines).strip(), lines))
+    return instructions
 
 
 def _is_blank(line: str) -> bool:
@@ -84,13 +91,15 @@ def _is_blank(line: str) -> bool:
 
 def _joined(line: str, lines: Iterator[tuple[int, str]]) -> str:
     while _CONTINUED.search(line):
-        following = next((each for _, each in lines if not _is_blank(each)), "")
+        following = next((later for _, later in lines if not _is_blank(later)), "")
         line = _CONTINUED.sub("", line) + following
     return line
 
 
 def _instruction(where: str, line: str, lines: Iterator[tuple[int, str]]) -> Instruction:
-    word, text = (*line.split(None, 1), "", "")[:2]
+    parts = line.split(maxsplit=1)
+    word = parts[0] if parts else ""
+    text = parts[1] if len(parts) > 1 else ""
     name = word.upper()
     if name not in _NAMES:
         close = difflib.get_close_matches(name, _NAMES, 1)
@@ -99,23 +108,25 @@ def _instruction(where: str, line: str, lines: Iterator[tuple[int, str]]) -> Ins
         )
     flags = []
     while name in _FLAGS and (flag := _FLAG.match(text)):
-        if flag[1] not in _FLAGS[name]:
-            known = ", ".join(f"--{each}" for each in _FLAGS[name])
-            raise ContainerfileError(f"{name} --{flag[1]} is not supported", f"use {known}")
-        flags.append((flag[1], flag[2] or ""))
+        key, value = flag.groups("")
+        if key not in _FLAGS[name]:
+            known = ", ".join(f"--{supported}" for supported in _FLAGS[name])
+            raise ContainerfileError(f"{name} --{key} is not supported", f"use {known}")
+        flags.append((key, value))
         text = text[flag.end() :]
     if not text:
         raise ContainerfileError(f"{name} needs an argument")
     markers = _HEREDOC_OR_QUOTED.finditer(text) if name in ("ADD", "COPY", "RUN") else ()
-    heredocs = tuple(_heredoc(each, lines) for each in markers if each[3])
+    heredocs = tuple(_heredoc(marker, lines) for marker in markers if marker["name"])
     return Instruction(where, name, tuple(flags), text, heredocs)
 
 
 def _heredoc(marker: re.Match[str], lines: Iterator[tuple[int, str]]) -> Heredoc:
+    name = marker["name"]
     text = ""
     for _, raw in lines:
-        line = raw.lstrip("\t") if marker[1] else raw
-        if line == marker[3]:
-            return Heredoc(marker[0], marker[3], text, bool(marker[2]))
+        line = raw.lstrip("\t") if marker["dash"] else raw
+        if line == name:
+            return Heredoc(marker[0], name, text, quoted=bool(marker["quote"]))
         text += f"{line}\n"
-    raise ContainerfileError(f"the here-document is not closed by a line {marker[3]}")
+    raise ContainerfileError(f"the here-document is not closed by a line {name}")

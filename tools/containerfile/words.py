@@ -14,6 +14,7 @@ _UNQUOTED_PART = re.compile(rf"""\\(?P<escaped>.)|{_QUOTED}|{_VARIABLE}|(?P<open
 _QUOTED_PART = re.compile(rf"""\\(?P<escaped>["$\\])|{_VARIABLE}""")
 _HEREDOC_PART = re.compile(rf"\\(?P<escaped>[$\\])|{_VARIABLE}")
 _MODIFIED = re.compile(r"(\w+)(?:(:?)([-+?])(.*))?", re.DOTALL)
+"""Splits the text in `${...}`, such as `NAME:-WORD`, into name, colon, operator and word."""
 
 
 def split(text: str) -> list[str]:
@@ -32,6 +33,8 @@ def expand_heredoc(text: str, variables: Mapping[str, str]) -> str:
 
 
 def _substituted(parts: re.Pattern[str], text: str, variables: Mapping[str, str]) -> str:
+    """Replace each match of `parts`. The name of the group that has matched says what it is."""
+
     def value(match: re.Match[str]) -> str:
         kind = match.lastgroup or ""
         if kind == "open":
@@ -56,6 +59,8 @@ def _variable(text: str, variables: Mapping[str, str]) -> str:
     is_set = bool(value) if colon else name in variables
     if operator == "?" and not is_set:
         raise ContainerfileError(f"{name}: {word or 'the variable is not set'}")
-    if (operator, is_set) in (("-", False), ("+", True)):
+    uses_default = operator == "-" and not is_set
+    uses_alternative = operator == "+" and is_set
+    if uses_default or uses_alternative:
         return expand(word, variables)
     return value

@@ -37,9 +37,9 @@ class Workspace:
                 (self.root / self._tree.pop(path).path).unlink()
             elif new is None or new.kind is not old.kind:
                 (self.root / self._tree.pop(path).path).rmdir()
-        first: dict[tuple[object, ...], Path] = {}
+        link_sources: dict[tuple[object, ...], Path] = {}
         for path in sorted(tree.keys() - self._tree.keys()):
-            self._create(tree[path], first)
+            self._create(tree[path], link_sources)
         for path, node in tree.items():
             if node.kind is Kind.DIRECTORY:
                 (self.root / path).chmod(node.mode)
@@ -47,15 +47,18 @@ class Workspace:
         self._tree = dict(tree)
         self._stamps = {path: _stamp(os.lstat(self.root / path)) for path in tree}
 
-    def _create(self, node: Node, first: dict[tuple[object, ...], Path]) -> None:
+    def _create(self, node: Node, link_sources: dict[tuple[object, ...], Path]) -> None:
+        """Create a node. `link_sources` has the first path of each group of hard links."""
         place = self.root / node.path
         if node.kind is Kind.DIRECTORY:
             place.mkdir()
         elif node.blob is None:
             place.symlink_to(node.target)
-        elif node.target and (other := first.setdefault(_file_of(node), place)) != place:
-            os.link(other, place, follow_symlinks=False)
+        elif node.target and _file_of(node) in link_sources:
+            os.link(link_sources[_file_of(node)], place, follow_symlinks=False)
         else:
+            if node.target:  # For a regular file, `target` names its group of hard links.
+                link_sources[_file_of(node)] = place
             place.write_bytes(node.blob.read())
             place.chmod(node.mode)
 
@@ -100,10 +103,15 @@ class Workspace:
         if kind is Kind.SYMLINK:
             return replace(node, target=os.readlink(self.root / path))
         if kind is Kind.FILE:
-            shared = f"{self.root}:{status.st_ino}" if status.st_nlink > 1 else ""
-            node = replace(node, blob=Blob.of_file(self.root / path), target=shared)
-        is_same = old and (old.blob and old.blob.sha256) == (node.blob and node.blob.sha256)
-        return replace(node, xattrs=old.xattrs) if old and is_same else node
+            link_group = f"{self.root}:{status.st_ino}" if status.st_nlink > 1 else ""
+            node = replace(node, blob=Blob.of_file(self.root / path), target=link_group)
+        if old and _sha256(old) == _sha256(node):
+            return replace(node, xattrs=old.xattrs)
+        return node
+
+
+def _sha256(node: Node) -> str | None:
+    return node.blob.sha256 if node.blob else None
 
 
 def _file_of(node: Node) -> tuple[object, ...]:
@@ -111,4 +119,5 @@ def _file_of(node: Node) -> tuple[object, ...]:
 
 
 def _stamp(status: os.stat_result) -> tuple[int, ...]:
+    """Return values that change whenever a command changes the file."""
     return status.st_ino, status.st_mode, status.st_size, status.st_mtime_ns, status.st_ctime_ns

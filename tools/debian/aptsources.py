@@ -102,16 +102,17 @@ def read(etc_apt: Path) -> "tuple[Source, ...]":
     if parts.is_dir():
         files += sorted(path for path in parts.iterdir() if path.suffix in (".list", ".sources"))
     lists = etc_apt.parent.parent / "var/lib/apt/lists"
-    found: list[Source] = []
+    sources: list[Source] = []
     for path in files:
         try:
             text = path.read_text("utf-8", "replace")
         except OSError:
             continue
-        for entry in _deb822(text) if path.suffix == ".sources" else _lines(text):
+        entries = _deb822(text) if path.suffix == ".sources" else _lines(text)
+        for entry in entries:
             origin = _origin(entry, lists)
-            found += (entry._replace(url=url, origin=origin) for url in _expand(entry.url))
-    return tuple(dict.fromkeys(found))
+            sources += (entry._replace(url=url, origin=origin) for url in _expand(entry.url))
+    return tuple(dict.fromkeys(sources))
 
 
 def _origin(source: Source, lists: Path) -> "str | None":
@@ -139,7 +140,7 @@ def proxies(etc_apt: Path) -> "dict[str, str]":
     parts = etc_apt / "apt.conf.d"
     if parts.is_dir():
         files = [*sorted(parts.iterdir()), *files]
-    found: dict[str, str] = {}
+    by_variable: dict[str, str] = {}
     direct: list[str] = []
     for path in files:
         try:
@@ -151,13 +152,15 @@ def proxies(etc_apt: Path) -> "dict[str, str]":
             if match:
                 scheme, host = match.groups()
                 if not host:
-                    found[f"{scheme}_proxy"] = value
+                    by_variable[f"{scheme}_proxy"] = value
                 elif value.upper() == "DIRECT":
                     direct.append(host)
-    if "http_proxy" in found:
-        found.setdefault("https_proxy", found["http_proxy"])
-    found = {name: url for name, url in found.items() if "://" in url}
-    return {**found, "no_proxy": ",".join(dict.fromkeys(direct))} if direct else found
+    if "http_proxy" in by_variable:
+        by_variable.setdefault("https_proxy", by_variable["http_proxy"])
+    by_variable = {name: url for name, url in by_variable.items() if "://" in url}
+    if direct:
+        by_variable["no_proxy"] = ",".join(dict.fromkeys(direct))
+    return by_variable
 
 
 def _settings(text: str) -> "Iterator[tuple[str, str]]":
@@ -215,7 +218,9 @@ def _expand(url: str) -> "Iterator[str]":
             lines = Path(url.partition(":")[2]).read_text("utf-8", "replace").split("\n")
         except OSError:
             return
-        urls = [words[0] for words in map(str.split, lines) if words and words[0][0] != "#"]
+        urls = [
+            words[0] for words in map(str.split, lines) if words and not words[0].startswith("#")
+        ]
     else:
         urls = [url]
     for base_url in urls:

@@ -65,7 +65,9 @@ class Catalogue:
     def with_all_components(self) -> Catalogue:
         """The catalogue with contrib and non-free. Raises DebianError."""
         access = (self.mirror, self.transport, self.store)
-        indices = (archive.with_components(x, _OTHER_COMPONENTS, *access) for x in self.indices)
+        indices = (
+            archive.with_components(index, _OTHER_COMPONENTS, *access) for index in self.indices
+        )
         return replace(self, indices=tuple(indices))
 
     @cached_property
@@ -98,27 +100,28 @@ class Catalogue:
             PackageError: a package is in no index, and its file is unavailable.
         """
         wanted = list(packages)
-        found = self.available_controls(wanted)
-        if gone := [
-            f"{package.name} {package.version}" for package in wanted if package not in found
-        ]:
+        available = self.available_controls(wanted)
+        gone = [
+            f"{package.name} {package.version}" for package in wanted if package not in available
+        ]
+        if gone:
             raise PackageError(
                 f"neither the mirror nor the cache has {', '.join(gone)}",
                 "set STRAKE_MIRROR to .packages in a release repository, or update these too",
             )
-        return found
+        return available
 
     def available_controls(
         self, packages: Iterable[LockedPackage]
     ) -> dict[LockedPackage, deb822.Stanza]:
         """Like `controls`, but omit the packages that are unavailable."""
-        found = {package: self._listed(package) for package in packages}
+        in_indices = {package: self._listed(package) for package in packages}
         absent = self.fetch_available(
-            package for package, fields in found.items() if fields is None
+            package for package, fields in in_indices.items() if fields is None
         )
         return {
             package: fields or Deb(blob_path(self.store, package.sha256)).control()
-            for package, fields in found.items()
+            for package, fields in in_indices.items()
             if package.sha256 not in absent
         }
 
@@ -129,14 +132,14 @@ class Catalogue:
         the fields `package`, `version` and `source`. Its source package is assumed to be that of
         the package's newest version, or else to have the package's own name.
         """
-        found = self.available_controls(packages)
+        available = self.available_controls(packages)
 
         def assumed(package: LockedPackage) -> deb822.Stanza:
             newest = self.newest(package.name)
             source = origins.source(newest).name if newest else package.name
             return {"package": package.name, "version": package.version, "source": source}
 
-        return {package.name: found.get(package) or assumed(package) for package in packages}
+        return {package.name: available.get(package) or assumed(package) for package in packages}
 
     def _listed(self, package: LockedPackage) -> deb822.Stanza | None:
         """Return the fields with which an index lists this very file, or None if none does."""

@@ -28,18 +28,18 @@ def reachable(roots: Iterable[str], blocks: Mapping[str, Iterable[str]]) -> set[
             Debian's indices.
     """
     providers = _providers(blocks)
-    found: set[str] = set()
+    reached: set[str] = set()
     queue = list(roots)
     while queue:
         name = queue.pop()
-        if name in found:
+        if name in reached:
             continue
-        found.add(name)
+        reached.add(name)
         queue += providers.get(name, ())
         for block in blocks.get(name, ()):
             for relation in _NEEDS.findall(block):
                 queue += names(relation)
-    return found
+    return reached
 
 
 def _providers(blocks: Mapping[str, Iterable[str]]) -> dict[str, list[str]]:

@@ -153,7 +153,7 @@ def lock(
     else:
         after = resolve_lock(wanted, catalogue, held(catalogue)).with_set_dates(before)
     _write(path, locks.dump(after))
-    empty = Lock(0, (), (), {})
+    empty = Lock(epoch=0, suites=(), packages=(), wanted={})
     return LockResult(after, locks.changes(before or empty, after), catalogue)
 
 
@@ -380,9 +380,8 @@ def _packages_by_lock(files: Iterable[Path]) -> list[list[LockedPackage]]:
     """
     seen: set[str] = set()
     parts = []
-    for path in (
-        lock_file_of(wanted, arch) for wanted in files for arch in architectures_of(wanted)
-    ):
+    paths = (lock_file_of(wanted, arch) for wanted in files for arch in architectures_of(wanted))
+    for path in paths:
         packages = locks.load(path).packages
         parts.append([package for package in packages if package.sha256 not in seen])
         seen.update(package.sha256 for package in packages)
@@ -414,7 +413,7 @@ def _programs(
             return {name: toolstree.program(tree, path) for name, path in _PROGRAMS.items()}
     except DebianError as error:
         reason = error.message
-    found: dict[str, tuple[str, ...]] = {}
+    of_host: dict[str, tuple[str, ...]] = {}
     for name in _PROGRAMS:
         path = shutil.which(name)
         if path is None:
@@ -422,8 +421,8 @@ def _programs(
                 f"no {name}: {reason}, and this host has none",
                 "restore os/packages/packages.lock from version control, or install apt and gpgv",
             )
-        found[name] = (path,)
-    return found
+        of_host[name] = (path,)
+    return of_host
 
 
 def _write(path: Path, text: str) -> None:

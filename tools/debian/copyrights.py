@@ -19,6 +19,7 @@ _IN_TAR = re.compile(r"(?:[^/]+/)?debian/copyright")
 _IN_DIFF = re.compile(
     rb"^\+\+\+ [^/\n]+/debian/copyright(?:\t.*)?\n@@ -0,0 .*\n((?:\+.*\n)*)", re.MULTILINE
 )
+"""Captures the `+` lines with which a diff creates debian/copyright."""
 
 
 def from_binary(path: Path, name: str) -> str:
@@ -29,16 +30,16 @@ def from_binary(path: Path, name: str) -> str:
 
 def packaging(files: Iterable[SourceFile]) -> SourceFile | None:
     """Return the file of a source package that has the directory `debian`. See dpkg-source(1)."""
-    found = (each for each in files if not re.search(r"\.(dsc|asc)$|\.orig[.-]", each.name))
-    return next(found, None)
+    candidates = (file for file in files if not re.search(r"\.(dsc|asc)$|\.orig[.-]", file.name))
+    return next(candidates, None)
 
 
 def from_source(path: Path, name: str) -> str:
     """Return debian/copyright from the `packaging` file, or "" if it has none. Raises DebError."""
     try:
         if name.endswith(".diff.gz"):
-            found = _IN_DIFF.search(gzip.decompress(path.read_bytes()))
-            return re.sub(rb"(?m)^\+", b"", found[1]).decode("utf-8", "replace") if found else ""
+            match = _IN_DIFF.search(gzip.decompress(path.read_bytes()))
+            return re.sub(rb"(?m)^\+", b"", match[1]).decode("utf-8", "replace") if match else ""
         with tarfile.open(path) as tar:
             return _first(tar, _IN_TAR)
     except (tarfile.TarError, gzip.BadGzipFile, lzma.LZMAError, zlib.error, EOFError) as error:

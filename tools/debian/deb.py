@@ -55,14 +55,14 @@ class Deb:
 
     def scripts(self) -> dict[str, str]:
         """Return the maintainer scripts that run at installation, by name. Raises DebError."""
-        found = {}
+        texts = {}
         with self._tar("control.tar") as tar:
             for member in tar:
                 name = member.name.removeprefix("./")
                 if name in ("preinst", "postinst") and member.isfile():
                     content = tar.extractfile(member)
-                    found[name] = content.read().decode("utf-8", "replace") if content else ""
-        return found
+                    texts[name] = content.read().decode("utf-8", "replace") if content else ""
+        return texts
 
     @contextmanager
     def data(self) -> Iterator[tarfile.TarFile]:
@@ -76,14 +76,14 @@ class Deb:
 
     @contextmanager
     def _tar(self, stem: str) -> Iterator[tarfile.TarFile]:
-        found = [name for name in self._members if name == stem or name.startswith(f"{stem}.")]
-        if len(found) != 1:
-            raise DebError(f"{self.path.name} has {len(found)} {stem} members, not 1")
-        offset, size = self._members[found[0]]
+        names = [name for name in self._members if name == stem or name.startswith(f"{stem}.")]
+        if len(names) != 1:
+            raise DebError(f"{self.path.name} has {len(names)} {stem} members, not 1")
+        offset, size = self._members[names[0]]
         with _as_deb_error(self.path), self.path.open("rb") as file:
             file.seek(offset)
             stream = _decompressing_reader(
-                _LimitedReader(file, size), found[0].removeprefix(stem), self.path
+                _LimitedReader(file, size), names[0].removeprefix(stem), self.path
             )
             with tarfile.open(fileobj=stream, mode="r|", bufsize=_OUTPUT_CHUNK) as tar:
                 yield tar
@@ -93,8 +93,9 @@ def ar(members: Iterable[tuple[str, bytes]]) -> bytes:
     """Return an ar archive in dpkg-deb's format."""
     out = bytearray(_MAGIC)
     for name, content in members:
+        # The name, time, UID, GID, mode and size, and the end mark.
         out += f"{name:<16}{0:<12}{0:<6}{0:<6}{'100644':<8}{len(content):<10}`\n".encode()
-        out += content + b"\n" * (len(content) % 2)
+        out += content + b"\n" * (len(content) % 2)  # Pad to an even length.
     return bytes(out)
 
 

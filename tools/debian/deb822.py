@@ -51,10 +51,11 @@ def stanzas(text: str) -> Iterator[dict[str, str]]:
 
 def blocks(text: str) -> Iterator[str]:
     """Yield the text of each stanza without parsing it, which is faster for large indices."""
-    lines: list[str] = []
-    if "\r" not in text and "\n \n" not in text and "\n\t\n" not in text:
+    has_plain_separators = "\r" not in text and "\n \n" not in text and "\n\t\n" not in text
+    if has_plain_separators:
         yield from (block for block in text.split("\n\n") if _has_field(block))
         return
+    lines: list[str] = []
     for line in text.replace("\r\n", "\n").split("\n"):
         if line.strip():
             lines.append(line)

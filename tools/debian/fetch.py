@@ -87,17 +87,17 @@ def ensure(
         StoreError: the store cannot be written.
     """
     ordered = sorted(packages, key=lambda package: package.name)
-    found = {package.name: stores.blob_path(store, package.sha256) for package in ordered}
+    paths = {package.name: stores.blob_path(store, package.sha256) for package in ordered}
     with ThreadPoolExecutor(WORKERS, "verify") as pool:
         valid = list(
-            pool.map(lambda package: stores.has_package(found[package.name], package), ordered)
+            pool.map(lambda package: stores.has_package(paths[package.name], package), ordered)
         )
     missing = [package for package, good in zip(ordered, valid, strict=True) if not good]
     if missing:
         chosen = choice or mirrors.choose(store, env)
         transport = Transport(settings.network(store, env))
-        fetch_all(missing, found, chosen, transport, progress)
-    return found
+        fetch_all(missing, paths, chosen, transport, progress)
+    return paths
 
 
 def fetch_all(
@@ -129,7 +129,8 @@ def fetch_available(
         valid = list(pool.map(lambda package: stores.has_package(target(package), package), unique))
     absent: dict[str, str] = {}
     if missing := [package for package, good in zip(unique, valid, strict=True) if not good]:
-        _download_all(missing, target, *connect(), progress, absent)
+        choice, transport = connect()
+        _download_all(missing, target, choice, transport, progress, absent)
     return absent
 
 
@@ -170,7 +171,7 @@ def not_on_mirrors(
             if missing:
                 gone.append(package)
             if progress is not None:
-                progress(Progress(package.name, done, len(packages), 0, 0))
+                progress(Progress(package.name, done, len(packages), bytes_done=0, bytes=0))
     return tuple(gone)
 
 
@@ -287,12 +288,10 @@ def _download_all(
     sources = Sources(choice, transport)
     ordered = sorted(missing, key=lambda package: (-package.size, package.name))
     with ThreadPoolExecutor(WORKERS, "fetch") as pool:
-        jobs = {
-            pool.submit(
-                _Download(package, target(package), transport, counter, stop).run, sources
-            ): package
-            for package in ordered
-        }
+        jobs = {}
+        for package in ordered:
+            download = _Download(package, target(package), transport, counter, stop)
+            jobs[pool.submit(download.run, sources)] = package
         try:
             for job in as_completed(jobs):
                 error = job.exception()
@@ -494,24 +493,24 @@ class _Download:
     def _receive(self, url: str, file: BufferedRandom) -> None:
         """Download the part of the package that `file` does not have yet."""
         size = self._package.size
-        have = self._size(file)
-        if have > size:
+        received = self._size(file)
+        if received > size:
             self._truncate(file)
-            have = 0
-        if have == size:
+            received = 0
+        if received == size:
             return
-        with self._transport.open(url, have) as body:
+        with self._transport.open(url, received) as body:
             # The server cannot resume, and sends the file from its start.
-            if body.offset != have:
+            if body.offset != received:
                 self._truncate(file)
-                have = 0
+                received = 0
             for chunk in body.chunks():
                 if self._stop.is_set():
                     raise DownloadCancelled("stopped")
-                have += len(chunk)
+                received += len(chunk)
                 self._write(file, chunk)
-                self._count(min(have, size))
-                if have > size:
+                self._count(min(received, size))
+                if received > size:
                     return
 
     def _write(self, file: BufferedRandom, chunk: bytes) -> None:
@@ -535,17 +534,17 @@ class _Download:
         with stores.as_store_error(self._target):
             file.flush()
             file.seek(0)
-            found = hashlib.file_digest(file, "sha256").hexdigest()
+            sha256 = hashlib.file_digest(file, "sha256").hexdigest()
             size = file.tell()
         package = self._package
-        if (found, size) == (package.sha256, package.size):
+        if (sha256, size) == (package.sha256, package.size):
             return None
         if size != package.size:
             return (
                 f"expected {package.size} bytes with sha256 {package.sha256},"
-                f" found {'more than ' if size > package.size else ''}{size} with {found}"
+                f" found {'more than ' if size > package.size else ''}{size} with {sha256}"
             )
-        return f"expected sha256 {package.sha256}, found {found}"
+        return f"expected sha256 {package.sha256}, found {sha256}"
 
     def _count(self, upto: int, files: int = 0) -> None:
         """Report that this download has `upto` bytes in all. `files` is 1 when it is complete."""

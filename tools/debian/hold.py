@@ -52,20 +52,22 @@ def selected(name: str, locked: Mapping[str, Stanza], newest: Newest) -> set[str
     family = KERNEL if name == "kernel" else _family(name)
     if name in locked:
         family |= _family(origins.source(locked[name]).name)
-    found = {package for package, fields in locked.items() if origins.source(fields).name in family}
+    members = {
+        package for package, fields in locked.items() if origins.source(fields).name in family
+    }
     linked = {
         package: sources
         for package, fields in locked.items()
         if (sources := _linked(fields, family))
     }
-    if not found and not linked:
+    if not members and not linked:
         return None
     rebuilt = {
         package
         for package, sources in linked.items()
         if _linked(newest(package) or locked[package], family) != sources
     }
-    return found | rebuilt
+    return members | rebuilt
 
 
 def with_required(
@@ -117,7 +119,10 @@ def kept_back(
         return {}
     outdated: dict[frozenset[str], set[str]] = {}  # by family
     for package, fields in locked.items():
-        if package not in kept and (newest(package) or fields)["version"] != fields["version"]:
+        if package in kept:
+            continue
+        latest = newest(package) or fields
+        if latest["version"] != fields["version"]:
             outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
     updated = (
         fields if name in kept else newest(name) or fields for name, fields in locked.items()
@@ -129,7 +134,8 @@ def kept_back(
         dropped = orphans & {
             name for package in packages for name in _dependencies(locked[package])
         }
-        if blockers := dropped | (kept.keys() & with_required(packages, locked, newest)):
+        forced_to_move = kept.keys() & with_required(packages, locked, newest)
+        if blockers := dropped | forced_to_move:
             kept |= dict.fromkeys(packages, kept[min(blockers)])
     # An old version may need a library that Debian has since removed.
     queue = list(kept)
@@ -160,12 +166,12 @@ def indices_holding(
 def indices_without(indices: Sequence[SuiteIndex], names: Collection[str]) -> list[SuiteIndex]:
     """Return indices that lack some packages."""
     first_lines = {f"Package: {name}" for name in names}
-    found = []
+    reduced = []
     for index in indices:
         blocks = deb822.blocks(index.packages)
         kept = (block for block in blocks if block.partition("\n")[0] not in first_lines)
-        found.append(replace(index, packages="\n\n".join(kept)))
-    return found
+        reduced.append(replace(index, packages="\n\n".join(kept)))
+    return reduced
 
 
 def _dependencies(fields: Stanza) -> list[str]:
@@ -224,11 +230,16 @@ def _unmet(fields: Stanza, state: Mapping[str, Stanza]) -> Iterator[tuple[str, s
 def _relations(fields: Stanza, *names: str) -> Iterator[list[re.Match[str]]]:
     """Yield the options of each relation in the control fields `names`."""
     for relation in ",".join(fields.get(name, "") for name in names).split(","):
-        if options := [found for text in relation.split("|") if (found := _RELATION.match(text))]:
+        matches = (_RELATION.match(text) for text in relation.split("|"))
+        options = [match for match in matches if match]
+        if options:
             yield options
 
 
 def _matches(option: re.Match[str], state: Mapping[str, Stanza]) -> bool:
     """Return whether the package that an option names has a version that the option covers."""
     name, relation, bound = option.groups()
-    return not relation or bool(_OPERATORS[relation](compare(state[name]["version"], bound), 0))
+    if not relation:
+        return True
+    order = compare(state[name]["version"], bound)  # Negative, zero or positive.
+    return bool(_OPERATORS[relation](order, 0))

@@ -40,6 +40,7 @@ def launchers(tree: Path, store: Path, directories: Sequence[str] = BIN_DIRECTOR
     Raises:
         StoreError: the store cannot be written.
     """
+    # The command ends with the program's path, which the script supplies itself.
     *loader, _ = toolstree.program(tree.absolute(), "")
     text = _SCRIPT.format(
         directories=" ".join(directories),
@@ -56,12 +57,11 @@ def launchers(tree: Path, store: Path, directories: Sequence[str] = BIN_DIRECTOR
 
 def _names(tree: Path, directories: Sequence[str]) -> Iterator[str]:
     seen: set[str] = set()
-    for path in (
-        path for directory in directories for path in sorted((tree / directory).glob("*"))
-    ):
-        if path.name not in seen and _is_program(path):
-            seen.add(path.name)
-            yield path.name
+    for directory in directories:
+        for path in sorted((tree / directory).glob("*")):
+            if path.name not in seen and _is_program(path):
+                seen.add(path.name)
+                yield path.name
 
 
 def _is_program(path: Path) -> bool:

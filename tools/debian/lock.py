@@ -130,14 +130,14 @@ class Lock:
         Raises:
             LockError: the lock has no such set.
         """
-        found = tuple(package for package in self.packages if set_name in package.sets)
-        if not found:
+        packages = tuple(package for package in self.packages if set_name in package.sets)
+        if not packages:
             raise LockError(
                 f"the lock has no set {set_name!r}; it has {', '.join(self.sets)}",
                 "add the set to os/packages/packages.toml, then update the lock",
                 command="./strake lock --keep-versions",
             )
-        return found
+        return packages
 
     def with_set_dates(self, before: Lock | None) -> Lock:
         """Return a copy with `dates` set.
@@ -281,14 +281,14 @@ def changes(before: Lock, after: Lock) -> tuple[Change, ...]:
     """Return the packages that were added, removed, or changed version or sets, sorted by name."""
     old = {package.name: package for package in before.packages}
     new = {package.name: package for package in after.packages}
-    found = []
+    differences = []
     for name in sorted(old.keys() | new.keys()):
         was = old.get(name)
         now = new.get(name)
         if was is None or now is None or (was.version, was.sets) != (now.version, now.sets):
             versions = (was.version if was else "", now.version if now else "")
-            found.append(Change(name, *versions, now.sets if now else ()))
-    return tuple(found)
+            differences.append(Change(name, *versions, now.sets if now else ()))
+    return tuple(differences)
 
 
 def _lines(items: Iterable[Mapping[str, object]]) -> str:
@@ -362,7 +362,8 @@ def _package(item: object, where: str) -> LockedPackage:
     if parts[0] not in (*ARCHIVES, LOCAL, VENDOR) or ".." in parts or not pool.endswith(".deb"):
         entry.fail(f"pool is not a path below {' or '.join(ARCHIVES)}: {pool!r}")
     try:
-        Version(version := entry.text("version"))
+        version = entry.text("version")
+        Version(version)
     except ValueError as error:
         entry.fail(str(error))
     sets = entry.array("sets")

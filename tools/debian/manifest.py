@@ -53,18 +53,13 @@ def scan(tree: Path) -> list[Entry]:
     Raises:
         TreeError: a path is unreadable, or is not a directory, regular file or symlink.
     """
-    found = list(walk(tree))
-    files = [(path, info) for path, info in found if stat.S_ISREG(info.st_mode)]
+    listed = list(walk(tree))
+    files = [path for path, info in listed if stat.S_ISREG(info.st_mode)]
     try:
         with ThreadPoolExecutor(HASH_WORKERS, "hash") as pool:
-            hashes = dict(
-                zip(
-                    (path for path, _ in files),
-                    pool.map(lambda item: sha256(tree / item[0]), files),
-                    strict=True,
-                )
-            )
-        return [_entry(tree, path, info, hashes) for path, info in found]
+            digests = pool.map(lambda path: sha256(tree / path), files)
+            hashes = dict(zip(files, digests, strict=True))
+        return [_entry(tree, path, info, hashes) for path, info in listed]
     except OSError as error:
         raise TreeError(f"cannot read {error.filename or tree}: {error.strerror}") from error
 
@@ -97,11 +92,13 @@ def describe_mismatch(expected: str, found: str) -> str:
 
 
 def _by_path(text: str) -> dict[str, str]:
-    return {
-        words[4]: " ".join(words[:4])
-        for line in text.splitlines()
-        if len(words := line.split(" ", 4)) == 5
-    }
+    """Map each path of a manifest to the rest of its line. Incomplete lines are skipped."""
+    described = {}
+    for line in text.splitlines():
+        match line.split(" ", 4):
+            case [kind, mode, size, content, path]:
+                described[path] = f"{kind} {mode} {size} {content}"
+    return described
 
 
 def _entry(tree: Path, path: str, info: os.stat_result, hashes: dict[str, str]) -> Entry:
@@ -116,6 +113,7 @@ def _entry(tree: Path, path: str, info: os.stat_result, hashes: dict[str, str]) 
 
 
 def _escape(text: str) -> str:
+    """Write spaces, backslashes and all bytes other than printable ASCII as hexadecimal escapes."""
     raw = text.encode("utf-8", "surrogateescape")
     return "".join(
         chr(byte) if 0x20 < byte < 0x7F and byte != 0x5C else f"\\x{byte:02x}" for byte in raw

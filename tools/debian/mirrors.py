@@ -119,8 +119,8 @@ def _named(store: Path, env: Mapping[str, str]) -> MirrorSelection | None:
     `STRAKE_MIRROR`, a Debian mirror in the user's config file is ignored.
     """
     for origin, values in settings.layers(store, env):
-        if found := _parse(values):
-            return MirrorSelection(found, origin)
+        if mirrors := _parse(values):
+            return MirrorSelection(mirrors, origin)
     return None
 
 

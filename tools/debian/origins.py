@@ -53,12 +53,12 @@ def embedded(
     Raises:
         Deb822Error: an entry is not of the format `name (= version)`.
     """
-    found = set()
+    sources = set()
     for field in fields:
         for entry in filter(None, map(str.strip, control.get(field, "").split(","))):
             if (match := _EMBEDDED.fullmatch(entry)) is None:
                 raise Deb822Error(
                     f"{control['package']}: the field {field.title()} is unreadable: {entry!r}"
                 )
-            found.add(Source(match[1], match[2]))
-    return tuple(sorted(found))
+            sources.add(Source(match[1], match[2]))
+    return tuple(sorted(sources))
