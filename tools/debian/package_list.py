@@ -124,12 +124,14 @@ def load(path: Path, architecture: str = NATIVE) -> PackageList:
                 )
                 for row in top.table_array("suite", "name", required=True)
             ),
-            sets=_ordered([each[architecture] for each in variants if architecture in each]),
+            sets=_ordered(
+                [by_arch[architecture] for by_arch in variants if architecture in by_arch]
+            ),
             drop=tuple(
                 Drop(row.strings("paths"), row.string("reason")) for row in top.table_array("drop")
             ),
             architectures=tuple(
-                name for name in ARCHITECTURES if any(name in each for each in variants)
+                name for name in ARCHITECTURES if any(name in by_arch for by_arch in variants)
             ),
             snapshot=top.date("snapshot") if "snapshot" in top else None,
         )
@@ -159,19 +161,19 @@ def _variants(
     known = StringFormat(
         "|".join(map(re.escape, groups)), f"a group: {', '.join(groups) or 'none yet'}"
     )
-    parts = [_Names.read(table), *(groups[each] for each in table.strings("groups", known, ()))]
-    found = {}
+    parts = [_Names.read(table), *(groups[group] for group in table.strings("groups", known, ()))]
+    by_arch = {}
     for architecture in _architectures(table):
         if base and architecture not in _architectures(sets[base]):
             table.fail(f"extends {base}, which is not for {architecture}")
         named = [*parts, _Names.read(table.table(architecture, required=False))]
-        found[architecture] = PackageSet(
+        by_arch[architecture] = PackageSet(
             name=name,
-            packages=tuple(sorted({each for part in named for each in part.packages})),
-            omit=tuple(sorted({each for part in named for each in part.omit})),
+            packages=tuple(sorted({package for part in named for package in part.packages})),
+            omit=tuple(sorted({pattern for part in named for pattern in part.omit})),
             on=base,
         )
-    return found
+    return by_arch
 
 
 def _architectures(table: Table) -> tuple[str, ...]:
@@ -179,12 +181,14 @@ def _architectures(table: Table) -> tuple[str, ...]:
 
 
 def _ordered(sets: Collection[PackageSet]) -> tuple[PackageSet, ...]:
-    # A set inherits the omitted packages of its base set, except those that it requests.
-    base = {item.name: set(item.omit) for item in sets}
-    merged = [
-        replace(item, omit=tuple(sorted({*item.omit, *(base[item.on] - set(item.packages))})))
-        if item.on
-        else item
-        for item in sets
-    ]
+    """Return the sets with their inherited omissions, those without a base set first."""
+    omitted_by = {item.name: set(item.omit) for item in sets}
+    merged = []
+    for item in sets:
+        if item.on:
+            # A set inherits the omitted packages of its base set, except those that it requests.
+            inherited = omitted_by[item.on] - set(item.packages)
+            merged.append(replace(item, omit=tuple(sorted({*item.omit, *inherited}))))
+        else:
+            merged.append(item)
     return tuple(sorted(merged, key=lambda item: (bool(item.on), item.name)))

@@ -127,6 +127,7 @@ def _date(text: str) -> datetime:
 
 
 def _files(sums: str) -> dict[str, IndexFile]:
+    """Parse the field SHA256, which has a line `HASH SIZE PATH` for each file."""
     files: dict[str, IndexFile] = {}
     for line in sums.split("\n"):
         words = line.split()
@@ -134,5 +135,6 @@ def _files(sums: str) -> dict[str, IndexFile]:
             continue
         if len(words) != 3 or not _HEX.match(words[0]) or not words[1].isdigit():
             raise SignatureError(f"the release file has an unreadable line: {line.strip()!r}")
-        files[words[2]] = IndexFile(words[2], words[0], int(words[1]))
+        sha256, size, path = words
+        files[path] = IndexFile(path, sha256, int(size))
     return files

@@ -87,18 +87,18 @@ class Candidates:
 
     def versions_of(self, name: str) -> list[Candidate]:
         """Return a package's candidates, newest first. Equal versions are in suite order."""
-        found = [
+        candidates = [
             Candidate(deb822.parse(block), index.suite.name, index.suite.archive)
             for block, index in self._blocks.get(name, ())
         ]
-        return sorted(found, key=lambda item: item.version, reverse=True)
+        return sorted(candidates, key=lambda item: item.version, reverse=True)
 
     def essential(self) -> set[str]:
         """Return the packages that every Debian system has."""
         return {
             name
-            for name, found in self._blocks.items()
-            if any("\nEssential: yes" in block for block, _ in found)
+            for name, versions in self._blocks.items()
+            if any("\nEssential: yes" in block for block, _ in versions)
         }
 
     def expand(self, names: Iterable[str]) -> tuple[str, ...]:
@@ -106,12 +106,15 @@ class Candidates:
 
         A pattern that matches no package stays in the result as it is.
         """
-        found = (("*" in name and fnmatch.filter(self._blocks, name)) or [name] for name in names)
-        return tuple(sorted({name for matches in found for name in matches}))
+        expanded: set[str] = set()
+        for name in names:
+            matches = fnmatch.filter(self._blocks, name) if "*" in name else []
+            expanded.update(matches or [name])
+        return tuple(sorted(expanded))
 
     def reachable(self, roots: Iterable[str]) -> list[SuiteIndex]:
         """Return the indices reduced to the dependency closure of `roots`."""
-        blocks = {name: [block for block, _ in found] for name, found in self._blocks.items()}
+        blocks = {name: [block for block, _ in versions] for name, versions in self._blocks.items()}
         kept: dict[str, list[str]] = {index.suite.name: [] for index in self._indices}
         for name in sorted(closure.reachable(roots, blocks)):
             for block, index in self._blocks.get(name, ()):
@@ -205,9 +208,9 @@ def _simulate(names: Sequence[str], root: Path, apt_get: Sequence[str]) -> Compl
 
 def _chosen(output: str, candidates: Candidates) -> dict[str, Candidate]:
     """Return the packages that apt would install, by name, given the output of its simulation."""
-    found = filter(None, map(_INSTALL.match, output.splitlines()))
+    matches = filter(None, map(_INSTALL.match, output.splitlines()))
     return {
-        match["name"]: candidates.find_version(match["name"], match["version"]) for match in found
+        match["name"]: candidates.find_version(match["name"], match["version"]) for match in matches
     }
 
 
@@ -349,5 +352,7 @@ def _pins(omit: Sequence[str]) -> str:
 def _apt_error(stdout: str, stderr: bytes) -> str:
     text = stderr.decode("utf-8", "replace")
     unmet = [line.strip() for line in stdout.splitlines() if _UNMET.search(line)]
-    errors = [line[3:].strip() for line in text.splitlines() if line.startswith("E: ")]
+    errors = [
+        line.removeprefix("E: ").strip() for line in text.splitlines() if line.startswith("E: ")
+    ]
     return "; ".join(unmet or errors) or "apt gives no reason"

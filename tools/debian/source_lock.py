@@ -46,9 +46,9 @@ class Gaps:
             ("no copyright notice could be obtained for", self.without_notice),
         )
         return [
-            f"{text} {counted(len(found), 'source package')}: {', '.join(map(str, found))}"
-            for text, found in kinds
-            if found
+            f"{text} {counted(len(lacking), 'source package')}: {', '.join(map(str, lacking))}"
+            for text, lacking in kinds
+            if lacking
         ]
 
 
@@ -99,8 +99,10 @@ def resolve(
 
 def find(wanted: Collection[Source], catalogue: Catalogue) -> dict[Source, tuple[SourceFile, ...]]:
     """Return the files of those wanted sources that the mirror's indices list."""
-    found: dict[Source, tuple[SourceFile, ...]] = {}
-    for index in catalogue.indices if wanted else ():
+    if not wanted:
+        return {}
+    listed: dict[Source, tuple[SourceFile, ...]] = {}
+    for index in catalogue.indices:
         catalogue.note(f"{index.suite.name}: source index")
         try:
             text = archive.fetch_sources(
@@ -108,8 +110,9 @@ def find(wanted: Collection[Source], catalogue: Catalogue) -> dict[Source, tuple
             )
         except MissingError:
             continue  # Many mirrors have only binary packages.
-        found = dict(sources.listed(text, index.suite.archive, wanted)) | found
-    return found
+        # An earlier suite takes precedence.
+        listed = dict(sources.listed(text, index.suite.archive, wanted)) | listed
+    return listed
 
 
 def _texts(
@@ -138,14 +141,17 @@ def _texts(
         if download.sha256 not in absent:
             path = blob_path(catalogue.store, download.sha256)
             texts[source] = copyrights.from_source(path, download.name)
-    for source, package in _binaries([source for source in texts if not texts[source]], catalogue):
+    still_missing = [source for source, text in texts.items() if not text]
+    for source, package in _binaries(still_missing, catalogue):
         # `fetch_available` returns the files that it could not get, so an empty result is success.
         if not texts[source] and not catalogue.fetch_available([package]):
             path = blob_path(catalogue.store, package.sha256)
             texts[source] = copyrights.from_binary(path, package.name)
     # As a last resort, use the notice of another version of the same source.
     others = {source.name: (source.version, text) for source, text in texts.items() if text}
-    for source in (source for source in texts if not texts[source] and source.name in others):
+    for source in texts:
+        if texts[source] or source.name not in others:
+            continue
         version, text = others[source.name]
         texts[source] = f"This is the notice of version {version}, in place of its own.\n\n{text}"
     return {str(source): text for source, text in texts.items() if text}
@@ -155,9 +161,11 @@ def _binaries(
     wanted: Collection[Source], catalogue: Catalogue
 ) -> list[tuple[Source, LockedPackage]]:
     """Return the binary packages that were built from these sources, smallest first."""
+    if not wanted:
+        return []
     # A binary package has no Source field if it has the name of its source.
     names = {source.name for source in wanted}
-    for index in catalogue.indices if wanted else ():
+    for index in catalogue.indices:
         names |= {
             stanza["binary"]
             for stanza in _BUILT_FROM.finditer(index.packages)
@@ -166,8 +174,8 @@ def _binaries(
     listed = (
         candidate for name in sorted(names) for candidate in catalogue.candidates.versions_of(name)
     )
-    found = ((origins.source(candidate.fields), candidate.locked(sets=())) for candidate in listed)
-    pairs = [(source, package) for source, package in found if source in wanted]
+    built = ((origins.source(candidate.fields), candidate.locked(sets=())) for candidate in listed)
+    pairs = [(source, package) for source, package in built if source in wanted]
     return sorted(pairs, key=lambda pair: pair[1].size)
 
 

@@ -87,11 +87,13 @@ def choose(
     mirrors = users or hosts
     debian = next((mirror for mirror in mirrors if isinstance(mirror, DebianMirror)), None)
     if users and (debian is None or snapshot == OFF):
-        return Sources(users, False, "")
+        return Sources(users, uses_public_mirrors=False, snapshot="")
     if debian and not debian.is_on_server:
-        return Sources(mirrors, False, "" if snapshot == OFF else snapshot)
+        url = "" if snapshot == OFF else snapshot
+        return Sources(mirrors, uses_public_mirrors=False, snapshot=url)
     distinct = tuple(dict.fromkeys(users + hosts))
-    return Sources(distinct, True, "" if snapshot == OFF else snapshot or SNAPSHOT_URL)
+    url = "" if snapshot == OFF else (snapshot or SNAPSHOT_URL)
+    return Sources(distinct, uses_public_mirrors=True, snapshot=url)
 
 
 def users_mirrors(settings: "Mapping[str, str]") -> "tuple[ContentMirror | DebianMirror, ...]":
@@ -131,16 +133,18 @@ def public_mirrors(debootstrap: tarfile.TarFile) -> "list[DebianMirror]":
     Raises:
         ValueError: the package no longer has the URLs where they used to be.
     """
-    found = {}
+    by_file = {}
     for member in debootstrap:
         file = debootstrap.extractfile(member) if member.name in _PUBLIC_MIRRORS else None
-        match = file and re.search(_PUBLIC_MIRRORS[member.name], file.read().decode(), re.M)
+        if file is None:
+            continue
+        match = re.search(_PUBLIC_MIRRORS[member.name], file.read().decode(), re.M)
         if match:
-            found[member.name] = parse_debian(match[1])
-    missing = _PUBLIC_MIRRORS.keys() - found.keys()
+            by_file[member.name] = parse_debian(match[1])
+    missing = _PUBLIC_MIRRORS.keys() - by_file.keys()
     if missing:
         raise ValueError(f"debootstrap names no mirror in {min(missing)}")
-    return [found[name] for name in _PUBLIC_MIRRORS]
+    return [by_file[name] for name in _PUBLIC_MIRRORS]
 
 
 def snapshot_urls(base: str, listing: bytes, pool: str, size: int) -> "list[str]":
@@ -168,14 +172,14 @@ def proxies(places: "Iterable[Mapping[str, str]]") -> "dict[str, str]":
     The hosts that bypass them have the key `no`, and may come from an earlier place.
     """
     bypass = ""
-    found = {}
+    by_scheme = {}
     for settings in places:
         bypass = bypass or _proxy(settings, "no")
         urls = {scheme: _proxy(settings, scheme) for scheme in ("http", "https", "all")}
-        found = {scheme: url for scheme, url in urls.items() if url}
-        if found:
+        by_scheme = {scheme: url for scheme, url in urls.items() if url}
+        if by_scheme:
             break
-    return {**found, "no": bypass} if bypass else found
+    return {**by_scheme, "no": bypass} if bypass else by_scheme
 
 
 def _proxy(settings: "Mapping[str, str]", scheme: str) -> str:

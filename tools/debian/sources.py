@@ -112,11 +112,11 @@ def fingerprint(packages: Iterable[LockedPackage]) -> str:
 
 def required(controls: Mapping[LockedPackage, deb822.Stanza]) -> dict[Source, tuple[str, ...]]:
     """Return the sources of packages and of the code linked into them, each with its sets."""
-    found: dict[Source, set[str]] = {}
+    sets_of: dict[Source, set[str]] = {}
     for package, control in controls.items():
         for source in (origins.source(control), *origins.embedded(control)):
-            found.setdefault(source, set()).update(shipped_sets(package))
-    return {source: tuple(sorted(found[source])) for source in sorted(found)}
+            sets_of.setdefault(source, set()).update(shipped_sets(package))
+    return {source: tuple(sorted(sets_of[source])) for source in sorted(sets_of)}
 
 
 def listed(
@@ -132,7 +132,8 @@ def listed(
         if block.partition("\n")[0] not in first_lines:
             continue
         fields = deb822.parse(block)
-        if (source := Source(fields["package"], fields.get("version", ""))) not in wanted:
+        source = Source(fields["package"], fields.get("version", ""))
+        if source not in wanted:
             continue
         try:
             rows = (line.split() for line in fields["checksums-sha256"].strip().split("\n"))

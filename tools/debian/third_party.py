@@ -44,11 +44,12 @@ def fetch_index(
         # apt tells the two formats of a key by the file's name.
         data = key.read_bytes()
         keyring = root / ("key.asc" if b"-----BEGIN PGP" in data else "key.gpg")
-        keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))
+        keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))  # A byte order mark.
         parts = "" if suite.endswith("/") else " ".join(components)
         (root / "sources.list").write_text(f"deb [signed-by={keyring}] {url} {suite} {parts}\n")
         if login := login_for(url):
-            (root / "auth.conf").write_text("machine {} login {} password {}\n".format(url, *login))
+            user, password = login
+            (root / "auth.conf").write_text(f"machine {url} login {user} password {password}\n")
         env = {"APT_CONFIG": str(root / "apt.conf"), **_network(catalogue.store)}
         update = [*catalogue.apt_get, "update", "--error-on=any"]
         done = run(update, env=env, check=False, timeout=_TIMEOUT_S)
@@ -86,17 +87,22 @@ def sha256_of(catalogue: Catalogue, url: str, fields: Mapping[str, str]) -> str:
 
 
 def _programs(root: Path, catalogue: Catalogue) -> dict[str, object]:
-    """Return the settings for the login, and to start apt's helpers as apt was started."""
+    """Return apt's settings for the login file and for its helper programs.
+
+    apt-get may come from a tools tree and run through that tree's loader. So each helper gets a
+    wrapper script in `root`, which starts it in the same way.
+    """
     *loader, apt_get = catalogue.apt_get
     methods = Path(apt_get).parents[1] / "lib/apt/methods"
     commands = {f"Dir::Bin::Methods::{name}": (*loader, str(methods / name)) for name in _METHODS}
     commands["APT::Key::GPGVCommand"] = tuple(catalogue.gpgv)
-    found: dict[str, object] = {"Dir::Etc::netrc": root / "auth.conf"}
+    apt_settings: dict[str, object] = {"Dir::Etc::netrc": root / "auth.conf"}
     for setting, command in commands.items():
-        script = found[setting] = root / setting.rpartition(":")[2]
+        script = root / setting.rpartition(":")[2]
+        apt_settings[setting] = script
         script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
         script.chmod(0o755)
-    return found
+    return apt_settings
 
 
 def _network(store: Path) -> dict[str, str]:

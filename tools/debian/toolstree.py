@@ -88,9 +88,9 @@ def verify(tree: Path) -> None:
         expected = tree.with_suffix(".manifest").read_text("utf-8")
     except OSError as error:
         raise TreeError(f"tools tree {tree} has no manifest", _rebuild_hint(tree)) from error
-    found = manifest.dump(manifest.scan(tree))
-    if found != expected:
-        what = manifest.describe_mismatch(expected, found)
+    actual = manifest.dump(manifest.scan(tree))
+    if actual != expected:
+        what = manifest.describe_mismatch(expected, actual)
         raise TreeError(f"tools tree {tree.name}: {what}", _rebuild_hint(tree))
 
 
@@ -158,11 +158,11 @@ def _unpack_all(
 
 
 def _check(package: LockedPackage, path: Path) -> None:
-    found = files.sha256(path)
-    if found != package.sha256:
+    actual = files.sha256(path)
+    if actual != package.sha256:
         raise PackageError(
             f"package {package.name} {package.version}: expected sha256 {package.sha256},"
-            f" found {found} at {path}",
+            f" found {actual} at {path}",
             f"rm -f {path}; the next build fetches it again",
         )
 
@@ -179,9 +179,9 @@ def _finish(unpacker: Unpacker) -> None:
             unpacker.file(name, text.encode())
     for name, targets in layout.ALTERNATIVES.items():
         folder = name.rpartition("/")[0]
-        found = next((item for item in targets if unpacker.has(f"{folder}/{item}")), None)
-        if found is not None and not unpacker.has(name):
-            unpacker.link(name, found)
+        installed = next((item for item in targets if unpacker.has(f"{folder}/{item}")), None)
+        if installed is not None and not unpacker.has(name):
+            unpacker.link(name, installed)
 
 
 def _seal(tree: Path) -> None:

@@ -155,10 +155,13 @@ class Transport:
 def login_for(url: str) -> tuple[str, str] | None:
     """Return the user and the password that ~/.netrc has for a URL's host."""
     try:
-        found = netrc.netrc().hosts.get(urlsplit(url).hostname or "")
+        entry = netrc.netrc().hosts.get(urlsplit(url).hostname or "")
     except (OSError, ValueError, netrc.NetrcParseError):  # Most users and most hosts need none.
         return None
-    return (found[0], found[2] or "") if found else None
+    if not entry:
+        return None
+    user, _account, password = entry
+    return user, password or ""
 
 
 def local_path(url: str) -> Path | None:

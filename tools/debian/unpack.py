@@ -26,8 +26,8 @@ from tools.debian.store import as_store_error
 
 MERGED = ("bin", "sbin", "lib", "lib32", "lib64", "libx32")
 
-_COPY = 1 << 20
-_DIRECTORY = 0o555
+_COPY_BYTES = 1 << 20
+_DIRECTORY_MODE = 0o555
 
 
 def clean_path(name: str, package: str) -> str:
@@ -106,7 +106,7 @@ class Unpacker:
             self.directory(parent, owner)
         # Hold the lock across both, so no thread sees the entry before the directory exists.
         with self._mutex:
-            if self._claim(Entry(path, "d", _DIRECTORY, 0, ""), owner):
+            if self._claim(Entry(path, "d", _DIRECTORY_MODE, 0, ""), owner):
                 os.mkdir(f"{self._tree}/{path}", 0o755)
 
     def link(self, path: str, target: str, owner: str = "layout") -> None:
@@ -189,8 +189,10 @@ class Unpacker:
                 self._entries[entry.path] = entry
                 self._owners[entry.path] = owner
                 return True
-        same_file = known.kind == entry.kind == "f" and known.size == entry.size
-        if known != entry and not (same_file and known.mode == entry.mode):
+        # The hash of a file may not be known yet. `_regular` compares it after reading.
+        are_files = known.kind == entry.kind == "f"
+        may_be_same_file = are_files and known.size == entry.size and known.mode == entry.mode
+        if known != entry and not may_be_same_file:
             self._conflict(entry.path, owner)
         return False
 
@@ -205,7 +207,7 @@ def _pieces(member: tarfile.TarInfo, tar: tarfile.TarFile, package: str) -> Iter
     content = tar.extractfile(member)
     left = member.size
     while left and content is not None:
-        data = content.read(min(left, _COPY))
+        data = content.read(min(left, _COPY_BYTES))
         if not data:
             raise DebError(f"{package} is damaged: {member.name} is truncated")
         left -= len(data)
