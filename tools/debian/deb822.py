@@ -56,14 +56,13 @@ def blocks(text: str) -> Iterator[str]:
         yield from (block for block in text.split("\n\n") if _has_field(block))
         return
     lines: list[str] = []
-    for line in text.replace("\r\n", "\n").split("\n"):
+    for line in (*text.replace("\r\n", "\n").split("\n"), ""):
         if line.strip():
             lines.append(line)
-        elif lines:
-            yield "\n".join(lines)
-            lines = []
-    if lines and _has_field("\n".join(lines)):
-        yield "\n".join(lines)
+            continue
+        if _has_field(block := "\n".join(lines)):
+            yield block
+        lines = []
 
 
 def dump(fields: Mapping[str, str]) -> str:

@@ -18,6 +18,11 @@ VALUES = st.lists(LINES, min_size=1, max_size=4).map("\n".join)
 STANZAS = st.dictionaries(NAMES, VALUES, min_size=1, max_size=5)
 
 
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_a_block_of_comments_is_no_stanza(newline):
+    assert list(deb822.stanzas("# c\n\nA: b".replace("\n", newline))) == [deb822.parse("A: b")]
+
+
 @given(STANZAS)
 def test_stanza_round_trip(fields: dict[str, str]) -> None:
     assert deb822.parse(deb822.dump(fields)) == fields
