@@ -16,26 +16,34 @@ from services.lib.text.redaction import HIDDEN
 _WORDS = r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|credentials?|(?:api|access|private)[_-]?key)"
 _VALUE = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|\S+)"""
 _PATTERNS = (
+    # Private keys.
     r"(?s)()-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*-----|\Z)",
+    # Data URLs.
     r"(\bdata:)[\w/+;=.-]{0,100},[^\s\"']+",
+    # systemd's credentials.
     r"(\bsystemd\.(?:set[_-]credential(?:[_-]binary)?|setenv)=)[^\s\"]+",
+    # Variables with telling names, such as API_KEY=….
     r"(\b[A-Z_\d]{0,60}(?:KEY|PASS|SECRET|TOKEN|WEBHOOK)[A-Z_\d]{0,60}=)(?:[^\"\\\n]|\\.)+",
+    # User names that sshd rejects.
     r"(\b[Ii]nvalid user ).*?(?= (?:from )?\S+ port \d)",
+    # Discovery tokens.
     r"(discovery[^\s]{0,200}/)[0-9a-f]{32}",
+    # HTTP credentials.
     r"(?i)(\b(?:bearer|basic) )[\w.~+/=-]{8,}",
+    # Settings with telling names, such as `password: …`.
     rf"(?i)({_WORDS}(?:[_-]\w{{1,40}})?(?:=|\"?: ))(?!null\b|true\b|false\b){_VALUE}",
+    # Flags with telling names, such as `--token …`.
     rf"(?i)(--[\w-]{{0,40}}(?:{_WORDS}|creds|user)[ =]){_VALUE}",
+    # Variables on a command line, such as `-e NAME=…`.
     rf"((?<!\S)(?:-e|--env|-E|--setenv)[ =][\w.]+=){_VALUE}",
+    # Password hashes.
     r"()\$(?:1|2[abxy]|5|6|7|y|gy)\$[\w./$=]{16,}",
+    # Recovery keys.
     r"()\b(?:[cbdefghijklnrtuv]{8}-){7}[cbdefghijklnrtuv]{8}\b",
+    # JWTs.
     r"()\beyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*",
 )
-"""The patterns of secrets. Each begins with a group for the text that stays, which may be empty.
-
-In order: private keys, data URLs, systemd's credentials, variables with telling names, user names
-that sshd rejects, discovery tokens, HTTP credentials, settings and flags with telling names,
-variables on a command line, password hashes, recovery keys, and JWTs.
-"""
+"""The patterns of secrets. Each begins with a group for the text that stays, which may be empty."""
 _COMMAND_LINE = r"(?i)(command line(?::| parameters) \"?|/proc/cmdline <==\n)(.*)"
 _ARGUMENT = r"""([\w.-]+)=(?:"[^"]*"|\S)+|"[^"]*\""""
 _PLAIN_ARGUMENTS = (

@@ -22,7 +22,11 @@ _MAX_BYTES = 1 << 20
 
 
 def update(report: Report, location: str) -> str:
-    """Write a project's result and return its path, or remove it. Raises OSError."""
+    """Replace the result of the project whose Compose file is at `location`, and return its path.
+
+    The result is named after the first instance's host, which may have changed. A project without
+    instances has no result, and the path is "". Raises OSError.
+    """
     deployed = report.deployed
 
     def path_for(host: str) -> Path:
@@ -45,10 +49,11 @@ def update(report: Report, location: str) -> str:
 
 
 def locators(location: str) -> list[str]:
-    """Return the containers in a project's result, given that or its Compose file, or else none."""
-    paths = sorted(_directory(location).glob(f"*{_SUFFIX}"))
+    """Return a project's containers, if any. `location` is its result or its Compose file."""
     if location.endswith(_SUFFIX):
         paths = [Path(location)]
+    else:
+        paths = sorted(_directory(location).glob(f"*{_SUFFIX}"))
     if len(paths) > 1:
         raise Invalid(
             f"{source.origin_of(location)} is deployed under several names or on several hosts",
