@@ -243,7 +243,7 @@ def _script_problem(program: Path, error: OSError) -> str:
 
 
 def _wait(process: subprocess.Popen[bytes], limit_s: float, tick: Callable[[], None]) -> int | None:
-    """Return the exit status, or None after `limit` seconds. No process of the group survives."""
+    """Return the exit status, or None after `limit_s` seconds. No group member survives."""
     deadline = time.monotonic() + limit_s
     try:
         while time.monotonic() < deadline:

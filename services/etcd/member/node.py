@@ -230,7 +230,7 @@ class Node:
         self._set_members()
         if self._unconfirmed and self.hub.members:
             self._confirming = self._loop.create_task(self._confirm())
-        elif not self._initial_check_enabled:  # The initial check has started raft already.
+        elif not self._initial_check_enabled:  # Otherwise the initial check has started raft.
             self._start_raft()
         self._tick()
         flags = self.config.extra
