@@ -23,6 +23,7 @@ def install() -> None:
         if self.name.partition(".")[0] not in _PACKAGES:
             return compile_as_usual(self, data, path, **options)
         source = _BARE_EXCEPT.sub(rb"\1(\2):", data)
-        return compile(source, path, "exec", __future__.annotations.compiler_flag)
+        code: CodeType = compile(source, path, "exec", __future__.annotations.compiler_flag)
+        return code
 
     SourceFileLoader.source_to_code = source_to_code  # type: ignore[method-assign, assignment]

@@ -66,10 +66,6 @@ class RangeQuery(NamedTuple):
     max_create_revision: int = 0
 
 
-_REVISION_FILTERS = slice(8, 12)
-"""The fields of a `RangeQuery` from `min_mod_revision` to `max_create_revision`."""
-
-
 @dataclass(slots=True)
 class RangeResult:
     """The result of a range request. `records` are encoded mvccpb.KeyValue messages.
@@ -97,7 +93,7 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
     view = View(keyspace, query.key, query.end, at, current)
     if query.count_only:
         return RangeResult([], view.count(), False, current)
-    unfiltered = not any(query[_REVISION_FILTERS])
+    unfiltered = not any(query[8:12])  # From `min_mod_revision` to `max_create_revision`.
     descending = query.sort_order == SortOrder.DESCEND
     # One record beyond the limit shows whether there are more. 0 means no limit.
     fetch_limit = query.limit + 1 if unfiltered and query.limit > 0 else 0
