@@ -63,7 +63,7 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     own = [
         prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES, records.MACHINES)
     ]
-    snapshot = await read(store, (keys.GROUPS, *own))
+    snapshot = await read(store, (keys.GROUPS, records.BOUND_GROUPS, *own))
     node = snapshot.nodes().get(machine)
     if node is None or node.target is None:
         return False

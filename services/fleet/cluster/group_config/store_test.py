@@ -108,3 +108,13 @@ def test_a_worker_whose_token_has_metadata_cannot_claim_another_group():
 
     world.put("changed/web", b'{"metadata": {"role": "web", "secrets": "yes"}}')
     assert world.call(store.may_fetch(world.store, "web", digest_of(b"secrets=yes")))
+
+
+def test_a_claimed_config_cannot_be_fetched_once_claims_are_denied():
+    world = World("worker", role="db")
+    world.put(records.MACHINES + "worker", records.Enrollment(records.WORKER).encode())
+    world.set("role=db", "secret")
+    world.run(10)
+    assert world.call(store.may_fetch(world.store, "worker", digest_of(b"secret")))
+    world.put(records.BOUND_GROUPS, b"{}")
+    assert not world.call(store.may_fetch(world.store, "worker", digest_of(b"secret")))
