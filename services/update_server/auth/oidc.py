@@ -241,7 +241,8 @@ async def _json(client: httpx.AsyncClient, method: str, url: str, **options: Any
     try:
         response = await client.request(method, url, **options)
     except (httpx.HTTPError, httpx.InvalidURL) as error:
-        raise ProviderError(f"cannot reach {url}: {error or type(error).__name__}", hint) from None
+        cause = str(error) or type(error).__name__
+        raise ProviderError(f"cannot reach {url}: {cause}", hint) from None
     try:
         document = response.json()
     except ValueError:
