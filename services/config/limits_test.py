@@ -52,6 +52,11 @@ def test_time_grows_with_the_size_of_the_text(make):
     assert len(parse(make()).findings) <= 1
 
 
+def test_escaped_line_breaks_count_as_lines():
+    with pytest.raises(limits.LimitError, match="lines in total"):
+        limits.Budget().spend_text(b"\\n" * (limits.MAX_LINES + 1))
+
+
 def test_referenced_configs_are_counted_in_total():
     fetched = []
 
