@@ -249,6 +249,49 @@ def test_cancelled_acquire_leaves_the_queue(one: TestCluster) -> None:
     run_async(work())
 
 
+def test_an_observer_that_is_behind_gets_past_a_leader_that_has_resigned(one, monkeypatch):
+    async def work():
+        async with connect(one) as etcd, etcd.session() as session:
+            observer = etcd.election("behind")
+            candidate = etcd.election("behind", session)
+            first_candidate = observer._first_candidate
+
+            async def too_late(revision):
+                await candidate.campaign("gone")
+                await candidate.resign()
+                return await first_candidate(revision)
+
+            monkeypatch.setattr(observer, "_first_candidate", too_late)
+            observed = observer.observe()
+            assert (await anext(observed)).kvs[0].value == b"gone"
+            async with etcd.session() as other:
+                await etcd.election("behind", other).campaign("next")
+                assert (await asyncio.wait_for(anext(observed), 30)).kvs[0].value == b"next"
+            await observed.aclose()
+
+    run_async(work())
+
+
+def test_a_late_answer_does_not_lengthen_a_lease(one, monkeypatch):
+    async def work():
+        async with connect(one) as etcd:
+            renew = etcd.leases._renew
+
+            async def answered_late(*arguments):
+                response = await renew(*arguments)
+                response.TTL = 1
+                await asyncio.sleep(0.7)
+                return response
+
+            monkeypatch.setattr(etcd.leases, "_renew", answered_late)
+            renewals = etcd.leases.keep_alive((await etcd.leases.grant(60)).id)
+            await anext(renewals)
+            with pytest.raises(LeaseLostError):
+                await anext(renewals)
+
+    run_async(work())
+
+
 def test_an_election_has_one_leader_at_a_time(one: TestCluster) -> None:
     async def work() -> None:
         async with connect(one) as etcd, etcd.session() as mine, etcd.session() as yours:

@@ -92,13 +92,14 @@ class Election:
         be yielded.
         """
         while True:
-            found = await self._kv.do(first_in_line(self._prefix))
-            if found.first is None:
-                found = await self._first_candidate(found.header.revision + 1)
-            leader = found.first
-            assert leader is not None
-            yield found
-            spec = WatchSpec(leader.key, start_revision=found.header.revision + 1)
+            result = await self._kv.do(first_in_line(self._prefix))
+            seen_until = result.header.revision
+            if result.first is None:
+                result = await self._first_candidate(seen_until + 1)
+                # The header may be newer than the candidate's resignation.
+                seen_until = result.kvs[0].mod_revision
+            yield result
+            spec = WatchSpec(result.kvs[0].key, start_revision=seen_until + 1)
             async with self._watches.watch(spec) as watch:
                 async for batch in watch:
                     if any(event.type is EventType.DELETE for event in batch.events):

@@ -86,11 +86,12 @@ class Leases:
             stream = await self._open(expires)
             try:
                 while True:
+                    asked_at = self._loop.time()  # The server's TTL cannot begin earlier.
                     response = await self._renew(stream, lease_id, expires)
                     if response.TTL <= 0:
                         return
                     attempt = 0
-                    expires = self._loop.time() + response.TTL
+                    expires = asked_at + response.TTL
                     yield decode.lease(response)
                     await asyncio.sleep(response.TTL / RENEWALS_PER_TTL)
             except grpc.aio.AioRpcError as error:
