@@ -53,10 +53,11 @@ def mac_address(sysfs: Path) -> str:
 
 
 def host_name(default: str, suffix: str) -> str:
-    """Join both. Of a suffix that is too long, the end stays, where serial numbers differ."""
-    if not suffix:
+    """Return `DEFAULT-SUFFIX`. A long suffix keeps its end, where serial numbers differ."""
+    room = _LABEL_LENGTH - len(f"{default}-")
+    if not suffix or room < 1:
         return default
-    return f"{default}-{suffix[len(default) + 1 - _LABEL_LENGTH :].lstrip('-')}"
+    return f"{default}-{suffix[-room:].lstrip('-')}"
 
 
 def main() -> int:

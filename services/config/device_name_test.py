@@ -47,5 +47,6 @@ def test_the_address_is_that_of_a_built_in_adapter(tmp_path):
 def test_a_name_fits_into_a_dns_label():
     assert host_name("gate", "7xk2") == "gate-7xk2"
     assert host_name("gate", "") == "gate"
+    assert host_name("a" * 62, "7xk2") == "a" * 62
     long = host_name("gate", "vmware-" + "56-" * 30 + "e7")
     assert len(long) <= 63 and long.startswith("gate-") and long.endswith("-56-e7")
