@@ -19,6 +19,6 @@ python_sources(
     },
 )
 
-python_test_utils(name="kit", sources=["testkit.py"])
+python_test_utils(name="kit", sources=["testkit.py"], dependencies=["./__main__.py"])
 
 python_tests(name="tests")
