@@ -19,6 +19,7 @@ import shutil
 import struct
 import subprocess
 import sys
+import zipfile
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))  # `python3 -I` leaves it out
 
@@ -48,6 +49,12 @@ _WHEELS = "sys.base_prefix + '/share/python-wheels"
 It lacks the closing quote, so that it can also replace the start of a longer string literal, such
 as `'/usr/share/python-wheels/*.whl'`.
 """
+_PIP_CERTIFI = "pip/_vendor/certifi/core.py"
+_OWN_BUNDLE = f"""
+import os, sys
+if not os.path.exists(DEBIAN_CA_CERTS_PATH):
+    DEBIAN_CA_CERTS_PATH = sys.base_prefix + "/{BUNDLE}"
+""".encode()
 _PROBE = "import ctypes, ensurepip, hashlib, lzma, sqlite3, ssl, termios, uuid, venv, zlib"
 
 
@@ -72,6 +79,8 @@ def main(store, lock, name):
             build_tree(tree, python, debs)
             with open(tree + ".ok", "w"):
                 pass
+        for wheel in glob.glob(glob.escape(tree) + "/usr/share/python-wheels/pip-*.whl"):
+            give_pip_a_bundle(wheel)
     return python
 
 
@@ -106,6 +115,20 @@ def build_tree(tree, python, debs):
     subprocess.call(
         [python, "-I", "-m", "compileall", "-qq", "-x", "/(test|lib2to3)/", usr + "/lib"]
     )
+
+
+def give_pip_a_bundle(wheel):
+    """Patch Debian's pip, which does not even start on a host that lacks Debian's CA bundle."""
+    with zipfile.ZipFile(wheel) as original:
+        members = {name: original.read(name) for name in original.namelist()}
+    certifi = members.get(_PIP_CERTIFI, b"")
+    if b"DEBIAN_CA_CERTS_PATH" not in certifi or certifi.endswith(_OWN_BUNDLE):
+        return
+    members[_PIP_CERTIFI] += _OWN_BUNDLE
+    with zipfile.ZipFile(wheel + ".new", "w") as patched:
+        for name, content in members.items():
+            patched.writestr(zipfile.ZipInfo(name), content)
+    os.replace(wheel + ".new", wheel)
 
 
 def works(python):

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -54,3 +55,23 @@ def test_a_relinked_program_searches_its_rpath(tmp_path: Path) -> None:
     assert done.returncode == 0
     assert f"{program.parent}/../own" in done.stderr
     assert os.fspath(program) in done.stderr
+
+
+def test_pip_gets_the_trees_bundle_only_where_debians_is_missing(tmp_path):
+    wheel = tmp_path / "pip.whl"
+    debians = tmp_path / "ca-certificates.crt"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        archive.writestr("pip/_vendor/certifi/core.py", f"DEBIAN_CA_CERTS_PATH = '{debians}'\n")
+    cpython.give_pip_a_bundle(str(wheel))
+    patched = wheel.read_bytes()
+    cpython.give_pip_a_bundle(str(wheel))
+    assert wheel.read_bytes() == patched
+
+    def bundle():
+        names = {}
+        exec(zipfile.Path(wheel, "pip/_vendor/certifi/core.py").read_text(), names)
+        return names["DEBIAN_CA_CERTS_PATH"]
+
+    assert bundle() == f"{sys.base_prefix}/{cpython.BUNDLE}"
+    debians.touch()
+    assert bundle() == str(debians)
