@@ -78,7 +78,9 @@ class Tally:
     def counts(self) -> Counts:
         """The numbers of all tests that have ended."""
         counts = [result.counts for result in self._results.values()]
-        return Counts(sum(each.passed for each in counts), sum(each.failed for each in counts))
+        passed = sum(count.passed for count in counts)
+        failed = sum(count.failed for count in counts)
+        return Counts(passed, failed)
 
     @property
     def unfinished(self) -> set[str]:
