@@ -115,10 +115,7 @@ def copy_repository(
         RefusedError: the destination has another repository, or a later state of this one.
         RepositoryError: the source is damaged, or the transfer failed.
     """
-    # If one path contains the other, the outer one sorts first.
-    outer, inner = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
-    if inner.startswith(outer):
-        raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
+    _require_no_overlap(source, destination)
     present = destination.sizes()
     live = set(live_files(state)) - {TIMESTAMP_PATH}
     # A live file that is missing in the source is an error, unless the destination has that file.
@@ -129,15 +126,16 @@ def copy_repository(
     present = {name: size for name, size in present.items() if name not in incomplete}
     if not whole:
         wanted = _for_machines(wanted, state, live, present)
-    if whole and (source.directory / settings.FILE).is_file():
+    elif (source.directory / settings.FILE).is_file():
         wanted[settings.FILE] = (source.directory / settings.FILE).stat().st_size
+
     old_timestamp = require_successor(source, state, destination, present)
     if not merge:
         _require_no_loss(source, destination, present.keys(), wanted.keys())
-    for name, mark in (marks or {}).items():
-        is_generated = name in wanted and mark.encode() in (source.directory / name).read_bytes()
-        if is_generated and name in present and mark.encode() not in destination.read(name):
-            del wanted[name]  # Keep the page that the server's owner has written.
+    wanted_marks = {name: mark for name, mark in (marks or {}).items() if name in wanted}
+    for name in _owners_pages(source, destination, wanted_marks, present):
+        del wanted[name]
+
     same_size = {name: size for name, size in wanted.items() if present.get(name) == size}
     unchanged = list(_unchanged(source, destination, same_size, checksum=checksum))
     to_send = {name: wanted[name] for name in sorted(wanted.keys() - set(unchanged))}
@@ -157,27 +155,49 @@ def copy_repository(
     obsolete = sorted(filter(_DISPOSABLE.fullmatch, present.keys() - wanted.keys() - live))
     # Nothing is removed from a destination that has no timestamp yet.
     obsolete = [name for name in obsolete if old_timestamp and name != TIMESTAMP_PATH]
-    if not dry_run:
-        on_total(sum(to_send.values()))
-        stage = f"{_STAGE}{secrets.token_hex(4)}"
-        if incomplete:
-            destination.remove(incomplete)
-        try:
-            with destination.receiving() as archive:
-                _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
-                staged = _send(archive, source, to_send, unchanged, stage, progress)
-                _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
-                script = _commit_script(stage, old_timestamp, staged, obsolete)
-                _add_bytes(archive, f"{stage}/.commit", script)
-        except RepositoryError:
-            # A backup or a restore keeps what has arrived, and its next attempt goes on from there.
-            new = [] if whole or merge else [name for name in to_send if name not in present]
-            unstaged = [name for name in new if _is_immutable(name, to_send[name])]
-            _take_back(destination, old_timestamp, stage, unstaged)
-            raise
-        destination.run(f"sh -e {stage}/.commit")
-    size = sum(to_send.values())
-    return CopyReport(len(to_send), size, len(obsolete), tuple(sorted(damaged)), tuple(deferred))
+    total = sum(to_send.values())
+    report = CopyReport(len(to_send), total, len(obsolete), tuple(sorted(damaged)), tuple(deferred))
+    if dry_run:
+        return report
+
+    on_total(total)
+    stage = f"{_STAGE}{secrets.token_hex(4)}"
+    if incomplete:
+        destination.remove(incomplete)
+    try:
+        with destination.receiving() as archive:
+            _add_bytes(archive, COPY, b"A copy. To publish here, run `repository restore`.\n")
+            staged = _send(archive, source, to_send, unchanged, stage, progress)
+            _add_bytes(archive, f"{stage}/{TIMESTAMP_PATH}", encode(state.timestamp))
+            script = _commit_script(stage, old_timestamp, staged, obsolete)
+            _add_bytes(archive, f"{stage}/.commit", script)
+    except RepositoryError:
+        # A backup or a restore keeps what has arrived, and its next attempt goes on from there.
+        new = [] if whole or merge else [name for name in to_send if name not in present]
+        unstaged = [name for name in new if _is_immutable(name, to_send[name])]
+        _take_back(destination, old_timestamp, stage, unstaged)
+        raise
+    destination.run(f"sh -e {stage}/.commit")
+    return report
+
+
+def _require_no_overlap(source: Store, destination: ShellDirectory) -> None:
+    # If one path contains the other, the outer one sorts first.
+    outer, inner = sorted((f"{source.directory.resolve()}/", f"{destination}/"))
+    if inner.startswith(outer):
+        raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
+
+
+def _owners_pages(
+    source: Store, destination: ShellDirectory, marks: Mapping[str, str], present: Collection[str]
+) -> list[str]:
+    """Return the pages that are generated in the source, but written by the server's owner."""
+    pages = []
+    for name, mark in marks.items():
+        is_generated = mark.encode() in (source.directory / name).read_bytes()
+        if is_generated and name in present and mark.encode() not in destination.read(name):
+            pages.append(name)
+    return pages
 
 
 def _for_machines(

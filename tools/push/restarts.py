@@ -10,6 +10,8 @@ A unit uses its own file and its drop-ins. A service also uses:
 The last rule does not apply to a service in the state `exited`, which has done its work and ended.
 So a changed Python library restarts the daemons that import it, but does not repeat the one-shot
 services of the boot.
+
+A Quadlet file, such as web.container, is one from which Podman generates a unit: web.service.
 """
 
 import re
@@ -91,27 +93,8 @@ def decide(
         script: returns the text of a script in the image, or "".
     """
     running_names = {unit.name for unit in running}
-    actions = Actions(commands=list(_commands(changed, tree)))
-    enabled = {link["unit"] for path in tree if (link := _ENABLING.fullmatch(path))}
-    gone = set()
-    for path in changed:
-        if link := _ENABLING.fullmatch(path):
-            name = link["unit"]
-            # A new link starts its unit if the unit that wants it is running. A unit is stopped
-            # when the last link that enables it is deleted.
-            if path in tree and link["wanted_by"] in running_names and name not in running_names:
-                actions.start[f"/{path}"] = name
-            elif name not in enabled:
-                gone.add(name)
-        elif (name := _defined_by(path)) and path not in tree:
-            gone.add(name)
-        elif name and _QUADLET.fullmatch(path) and name not in running_names:
-            # The Quadlet generator makes this link, if the file's [Install] section asks for it.
-            # The machine starts a unit only if its link exists.
-            actions.start[f"/run/systemd/generator/multi-user.target.wants/{name}"] = name
-    # If a deleted unit file in /etc overrode one in /usr, the unit still exists.
-    deleted = (path for path in changed if path not in tree)
-    gone -= {name for path in deleted if (name := _unhidden(path, tree))}
+    start, gone = _started_and_gone(changed, tree, running_names)
+    actions = Actions(commands=list(_commands(changed, tree)), start=start)
     for unit in (unit for unit in running if not _NEVER.fullmatch(unit.name)):
         if gone.intersection(unit_path.names(unit.name)):
             actions.stop.append(unit.name)
@@ -139,6 +122,34 @@ def still_failed(
         and not _NEVER.fullmatch(unit.name)
         and _uses(unit, pushed, script, graph)
     ]
+
+
+def _started_and_gone(
+    changed: Collection[str], tree: Collection[str], running_names: set[str]
+) -> tuple[dict[str, str], set[str]]:
+    """Return the units to start, by their links, and those that are deleted or disabled."""
+    enabled = {link["unit"] for path in tree if (link := _ENABLING.fullmatch(path))}
+    start: dict[str, str] = {}
+    gone: set[str] = set()
+    for path in changed:
+        if link := _ENABLING.fullmatch(path):
+            name = link["unit"]
+            # A new link starts its unit if the unit that wants it is running. A unit is stopped
+            # when the last link that enables it is deleted.
+            if path in tree and link["wanted_by"] in running_names and name not in running_names:
+                start[f"/{path}"] = name
+            elif name not in enabled:
+                gone.add(name)
+        elif (name := _defined_by(path)) and path not in tree:
+            gone.add(name)
+        elif name and _QUADLET.fullmatch(path) and name not in running_names:
+            # The Quadlet generator makes this link, if the file's [Install] section asks for it.
+            # The machine starts a unit only if its link exists.
+            start[f"/run/systemd/generator/multi-user.target.wants/{name}"] = name
+    # If a deleted unit file in /etc overrode one in /usr, the unit still exists.
+    deleted = (path for path in changed if path not in tree)
+    gone -= {name for path in deleted if (name := _unhidden(path, tree))}
+    return start, gone
 
 
 def _commands(changed: Collection[str], tree: Collection[str]) -> Iterator[tuple[str, ...]]:
@@ -214,6 +225,10 @@ def _is_used(path: str, unit: str, named: set[str]) -> bool:
     directory = _OWN_DIRECTORY.match(path)
     if directory and any(f"{other}/".startswith(directory.group()) for other in named):
         return True
+    return _is_named_after(path, unit)
+
+
+def _is_named_after(path: str, unit: str) -> bool:
     found = _SETTINGS.fullmatch(path)
     if not found:
         return False

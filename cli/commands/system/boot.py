@@ -150,9 +150,7 @@ def boot(
     change without leaving the machine, use `./strake push`.
     """
     if namespaces:
-        for parameter in click.get_current_context().command.params:
-            if parameter.name not in _WITH_NAMESPACES and is_given(str(parameter.name)):
-                raise click.UsageError(f"--namespaces and {parameter.opts[0]} exclude each other")
+        _reject_vm_options()
         variant = variants.of(architecture, flavor_of(brand, flavor))
         user_data = config.read_bytes() if config else None
         sys.exit(namespace_machine.run(name, brand, variant, user_data, keep=keep))
@@ -187,11 +185,7 @@ def boot(
     # Reserve the machine's name during the build. If another machine has it, this fails before the
     # build starts. Meanwhile, `ssh` and `push` see that the machine is coming, and wait for it.
     with claim(vm_dir(), name):
-        if image is None:
-            variant = variants.of(architecture, flavor_of(brand, flavor))
-            with head_start.unpacking(() if remote.configured() else _TOOLS):
-                image = build_disk(brand, variant)
-        directory = image
+        directory = image or _build_image(brand, architecture, flavor)
         programs = vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
@@ -257,6 +251,18 @@ def render(report: BootReport) -> str:
     lines = table_lines(rows, min_widths=(13,), gap=1)
     lines += [f"problem       {problem}" for problem in report.problems]
     return "\n".join([*lines, "healthy" if report.ok else "NOT healthy"])
+
+
+def _reject_vm_options() -> None:
+    for parameter in click.get_current_context().command.params:
+        if parameter.name not in _WITH_NAMESPACES and is_given(str(parameter.name)):
+            raise click.UsageError(f"--namespaces and {parameter.opts[0]} exclude each other")
+
+
+def _build_image(brand: str, architecture: Architecture, flavor: str | None) -> Path:
+    variant = variants.of(architecture, flavor_of(brand, flavor))
+    with head_start.unpacking(() if remote.configured() else _TOOLS):
+        return build_disk(brand, variant)
 
 
 def _run_interactive(directory: Path, options: Options, programs: Programs) -> None:

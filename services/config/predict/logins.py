@@ -114,23 +114,31 @@ class _Login:
         return [path for path in dict.fromkeys(paths) if self.setup.machine.stat(path)]
 
     def _key_files(self) -> Iterator[Notice]:
-        machine = self.setup.machine
         name = self.user.name
         stored = self._stored_paths()
         for path in self._paths():
-            lines = keys.entries(machine.text(path))
-            if private := [line for line in lines if "PRIVATE KEY" in line]:
-                lines = private[:1]  # the other lines may be parts of the secret
-            for line in lines:
-                reason = keys.problem(line)
-                # The parser reports a line of the config that does not even look like a key.
-                if reason and not (path in stored and reason == "is not a public key"):
-                    shown = "" if "PRIVATE KEY" in line else f' "{line[:40]}…"'
-                    where = "" if path in stored else f" in {path}"
-                    text = f"{name} cannot log in with the SSH key{shown}{where}: it {reason}"
-                    yield Notice(text, (path if where else "", *line.split()[1:2]))
+            yield from self._invalid_keys(path, is_stored=path in stored)
             if path not in stored and (reason := self._strict_modes_problem(path)):
                 yield about_file(path, f"{name} cannot log in with the keys in {path}: {reason}")
+        yield from self._unread_key_files()
+
+    def _invalid_keys(self, path: str, *, is_stored: bool) -> Iterator[Notice]:
+        lines = keys.entries(self.setup.machine.text(path))
+        if private := [line for line in lines if "PRIVATE KEY" in line]:
+            lines = private[:1]  # the other lines may be parts of the secret
+        where = "" if is_stored else f" in {path}"
+        for line in lines:
+            reason = keys.problem(line)
+            # The parser reports a line of the config that does not even look like a key.
+            if not reason or (is_stored and reason == "is not a public key"):
+                continue
+            shown = "" if "PRIVATE KEY" in line else f' "{line[:40]}…"'
+            text = f"{self.user.name} cannot log in with the SSH key{shown}{where}: it {reason}"
+            yield Notice(text, (path if where else "", *line.split()[1:2]))
+
+    def _unread_key_files(self) -> Iterator[Notice]:
+        machine = self.setup.machine
+        name = self.user.name
         read = {machine.resolve(path) for path in self._paths()}
         for path in machine.glob(f"{self.user.home}/.ssh/authori[sz]ed?key*"):
             if machine.resolve(path) not in read and self._is_from_config(path):
@@ -225,6 +233,14 @@ class _Login:
 
     def _sshd_problem(self) -> str:
         """Return the setting of sshd that rejects the user, with the reason."""
+        return (
+            self._access_list_problem()
+            or self._refusing_setting()
+            or self._method_problem()
+            or self._key_problem()
+        )
+
+    def _access_list_problem(self) -> str:
         config = self.config
         user = self.user
         groups = list(self.setup.machine.accounts.groups_of(user))
@@ -236,6 +252,11 @@ class _Login:
             patterns = [word.partition("@")[0] for setting in allowed for word in setting.words]
             if allowed and not matches(names, patterns):
                 return f"{allowed[0]} does not include it"
+        return ""
+
+    def _refusing_setting(self) -> str:
+        config = self.config
+        user = self.user
         refusals = {"refuseconnection": "yes", "maxauthtries": "0", "maxsessions": "0"}
         if user.uid == 0:
             refusals["permitrootlogin"] = "no"
@@ -246,12 +267,10 @@ class _Login:
                 return f"{config.first(key, user)} rejects it"
         if config.value("usepam", "yes") == "no" and user.password.startswith("!"):
             return f"with {config.first('usepam')}, sshd treats it as locked, as it has no password"
-        return self._method_problem()
+        return ""
 
     def _method_problem(self) -> str:
-        config = self.config
-        user = self.user
-        methods = config.first("authenticationmethods", user)
+        methods = self.config.first("authenticationmethods", self.user)
         usable = {"publickey", "any"}
         if self._may_use_password():
             usable |= {"password", "keyboard-interactive"}
@@ -262,8 +281,14 @@ class _Login:
             )
             if not any(required <= usable for required in ways):
                 return f"{methods} requires a method that it cannot use"
+        return ""
+
+    def _key_problem(self) -> str:
+        """Return why sshd accepts none of the keys of a user who cannot use a password."""
         if self._may_use_password():
             return ""
+        config = self.config
+        user = self.user
         accepted = config.first("pubkeyacceptedalgorithms", user) or config.first(
             "pubkeyacceptedkeytypes", user
         )

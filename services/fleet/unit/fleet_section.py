@@ -150,6 +150,7 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     if not (section.used or after or is_job or visible_data or variables_id):
         return _NO_REQUIREMENTS
     _check_compatible(section)
+    _check_peers(section)
     metadata: dict[str, set[str]] = {}
     for value in section.all("MachineMetadata"):
         for key, allowed in _metadata(value):
@@ -200,29 +201,39 @@ def without_unchecked(options: Iterable[Option]) -> list[Option]:
 
 def lint(options: Iterable[Option]) -> Iterator[str]:
     """Yield a warning for each `[X-Fleet]` setting that has no effect."""
-    for option in options:
-        if not is_fleet_option(option):
-            continue
+    for option in filter(is_fleet_option, options):
         key, _ = _KNOWN.get(option.name.lower(), ("", 0))
         if not key:
             suggestion = _suggestion(option)
             yield f'unrecognized requirement in [X-Fleet] section: "{option.name}"{suggestion}'
         elif key == "MachineMetadata":
-            for value in values(option.value):
-                if not _metadata(value):
-                    yield f'MachineMetadata={value} has no effect: expected "key=value"'
-                for pair in _metadata(value):
-                    if warning := _pair_warning(*pair):
-                        yield f"MachineMetadata={value} matches no machine: {warning}"
+            yield from _lint_metadata(option)
         elif key in ("Prefer", "Avoid"):
-            for word in option.value.replace('"', " ").split():
-                metadata_key, _, metadata_value = word.partition("=")
-                if warning := _pair_warning(metadata_key, metadata_value):
-                    yield f"{key}={word} matches no machine: {warning}"
+            yield from _lint_affinity(key, option)
         elif key == "Conflicts":
-            wrong = set(option.value) & set(",;")
-            if wrong and "[" not in option.value:  # A glob's character class may list them.
-                yield f'Conflicts={option.value} has "{min(wrong)}": separate names with spaces'
+            yield from _lint_conflicts(option)
+
+
+def _lint_metadata(option: Option) -> Iterator[str]:
+    for value in values(option.value):
+        if not _metadata(value):
+            yield f'MachineMetadata={value} has no effect: expected "key=value"'
+        for pair in _metadata(value):
+            if warning := _pair_warning(*pair):
+                yield f"MachineMetadata={value} matches no machine: {warning}"
+
+
+def _lint_affinity(key: str, option: Option) -> Iterator[str]:
+    for word in option.value.replace('"', " ").split():
+        metadata_key, _, metadata_value = word.partition("=")
+        if warning := _pair_warning(metadata_key, metadata_value):
+            yield f"{key}={word} matches no machine: {warning}"
+
+
+def _lint_conflicts(option: Option) -> Iterator[str]:
+    wrong = set(option.value) & set(",;")
+    if wrong and "[" not in option.value:  # A glob's character class may list them.
+        yield f'Conflicts={option.value} has "{min(wrong)}": separate names with spaces'
 
 
 def _pair_warning(key: str, value: str) -> str:
@@ -287,6 +298,10 @@ def _check_compatible(section: _Section) -> None:
                 option, _ = section.pairs(other)[0]
                 message = f"{key} cannot be used with {other}"
                 raise OptionError(option, "remove one of the two", message)
+
+
+def _check_peers(section: _Section) -> None:
+    """Raise OptionError if the unit must run beside one that it conflicts with or replaces."""
     for kind, key in (("conflict", "Conflicts"), ("replace", "Replaces")):
         for pattern in map(_glob, section.words(key)):
             for option, peer in section.pairs("MachineOf"):
