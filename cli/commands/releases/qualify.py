@@ -281,12 +281,17 @@ def qualify(
     newest_root = key_directory.complete_roots()[-1].to_bytes()
     with history_session(location, brand, newest_root) as session:
         if release := _find(session, version, request.channel, choice):
-            # The default is the channel after the release's own: beta for a release in alpha. A
-            # release in stable or in a long-term channel is tested for that same channel.
-            following = dict(pairwise(CHANNELS)).get(release.channel, release.channel)
-            request = replace(request, channel=channel or following)
+            request = replace(request, channel=channel or _default_channel(release))
             with _passing_on_results(session, location, key_directory, choice):
                 _qualify_release(request, policy, choice, release, location, additions)
+
+
+def _default_channel(release: subjects.Published) -> str:
+    """Return the channel after the release's own: beta for a release in alpha.
+
+    A release in stable or in a long-term channel is tested for that same channel.
+    """
+    return dict(pairwise(CHANNELS)).get(release.channel, release.channel)
 
 
 def _passing_on_results(
@@ -366,9 +371,7 @@ def _qualify_release(
         chosen = ()  # --add runs nothing.
     elif run.pending(chosen, choice.retry):
         require_committed(request.root, request.brand, chosen)
-        here = resolve_from_caller(Path())
-        given = open_signer(request.key, here, prompt_secret) if request.key else None
-        result_log.sign_with(qualifier(request.keys, given))
+        _choose_signer(result_log, request)
     run.complete(chosen, choice.retry, prepare)
     if store:  # Other shards may have added results meanwhile.
         result_log.include(RESULTS.read(store, version))
@@ -384,6 +387,12 @@ def _qualify_release(
         chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
     _exit_unless_met(run, chosen, " ".join([this_command, *choice.options(request)]))
     _advise_next_step(run, result_log, release, channel, this_command)
+
+
+def _choose_signer(result_log: SignedResultLog, request: runs.Request) -> None:
+    here = resolve_from_caller(Path())
+    given = open_signer(request.key, here, prompt_secret) if request.key else None
+    result_log.sign_with(qualifier(request.keys, given))
 
 
 def _advise_next_step(

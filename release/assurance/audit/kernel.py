@@ -1,4 +1,4 @@
-"""The CVE records of the Linux kernel's CNA, in the CVE Record Format 5.
+"""The CVE records of the Linux kernel's CNA (CVE Numbering Authority), in the CVE Record Format 5.
 
 A record has several `affected` entries. Each has a default status and ranges with another status,
 and a version is affected if any entry says so. Ranges of git commits are ignored. The kernel's
@@ -132,34 +132,16 @@ def key(version: str) -> Key:
 
 
 def judge(record: Record, version: str) -> Verdict:
-    """Return the status of an upstream version. What the record leaves unknown stays open.
-
-    In each entry, the first range that has the version decides. A range shows a fix in two ways:
-    "unaffected from 6.12.5 to 6.12.*", or "affected from 6.12 to less than 6.12.5".
-    """
+    """Return the status of an upstream version. What the record leaves unknown stays open."""
     ours = key(version)
-    our_series = ours[:2]
     states = set()
     included_fixes: list[str] = []
     missing_fixes: list[str] = []
     for default, ranges in record.entries:
-        state = ""
-        for first, last, includes_last, status in ranges:
-            start = key(first)
-            end = key(last)
-            is_in_range = start <= ours and (ours <= end if includes_last else ours < end)
-            if is_in_range and not state:
-                state = status
-                if status == _UNAFFECTED and last.endswith("*"):
-                    included_fixes.append(first)
-            elif status == _UNAFFECTED and start > ours and start[:2] == our_series:
-                missing_fixes.append(first)
-            if status == _AFFECTED and not includes_last and end[:2] == our_series:
-                if end > ours:
-                    missing_fixes.append(last)
-                else:
-                    included_fixes.append(last)
+        state, included, missing = _judge_ranges(ranges, ours)
         states.add(state or default)
+        included_fixes += included
+        missing_fixes += missing
     if _AFFECTED in states:
         return Verdict(Status.OPEN, min(missing_fixes, key=key, default=""))
     if states != {_UNAFFECTED}:
@@ -167,6 +149,32 @@ def judge(record: Record, version: str) -> Verdict:
     if included_fixes:
         return Verdict(Status.FIXED, max(included_fixes, key=key))
     return Verdict(Status.NOT_AFFECTED)
+
+
+def _judge_ranges(ranges: Sequence[Range], ours: Key) -> tuple[str, list[str], list[str]]:
+    """Return a version's status in one entry or "", the fixes that it has, and those it lacks.
+
+    The first range that has the version decides. A range shows a fix in two ways: "unaffected from
+    6.12.5 to 6.12.*", or "affected from 6.12 to less than 6.12.5".
+    """
+    our_series = ours[:2]
+    state = ""
+    included_fixes: list[str] = []
+    missing_fixes: list[str] = []
+    for first, last, includes_last, status in ranges:
+        start = key(first)
+        end = key(last)
+        is_in_range = start <= ours and (ours <= end if includes_last else ours < end)
+        if is_in_range and not state:
+            state = status
+            if status == _UNAFFECTED and last.endswith("*"):
+                included_fixes.append(first)
+        elif status == _UNAFFECTED and start > ours and start[:2] == our_series:
+            missing_fixes.append(first)
+        if status == _AFFECTED and not includes_last and end[:2] == our_series:
+            fixes = missing_fixes if end > ours else included_fixes
+            fixes.append(last)
+    return state, included_fixes, missing_fixes
 
 
 def _read_record(record: Any, is_rejected: bool, reducer: FeedReducer) -> None:
@@ -179,19 +187,25 @@ def _read_record(record: Any, is_rejected: bool, reducer: FeedReducer) -> None:
         reducer.add(_REJECTED, name)
         return
     try:
-        cna = fields.get(fields.get(record, "containers", dict), "cna", dict)
-        listed = fields.get(cna, "affected", list)
-        affected = [product for product in listed if _is_linux(product)]
-        if listed and not affected:
-            return
-        file_lists = [fields.get(product, "programFiles", list) for product in affected]
-        files = sorted({fields.checked_name(file) for names in file_lists for file in names})
-        entries = [entry for product in affected if (entry := _entry(product))]
-        row = Record(name, fields.text(cna, "title"), _severity(cna), files, entries)
+        row = _linux_record(name, record)
     except MalformedError as error:
         raise MalformedError(f"{name}: {error}") from None
-    reducer.count(FORMAT)
-    reducer.add(_RECORDS, row)
+    if row is not None:
+        reducer.count(FORMAT)
+        reducer.add(_RECORDS, row)
+
+
+def _linux_record(name: str, record: Any) -> Record | None:
+    """Convert a published record, or return None if it names only other products."""
+    cna = fields.get(fields.get(record, "containers", dict), "cna", dict)
+    listed = fields.get(cna, "affected", list)
+    affected = [product for product in listed if _is_linux(product)]
+    if listed and not affected:
+        return None
+    file_lists = [fields.get(product, "programFiles", list) for product in affected]
+    files = sorted({fields.checked_name(file) for names in file_lists for file in names})
+    entries = [entry for product in affected if (entry := _entry(product))]
+    return Record(name, fields.text(cna, "title"), _severity(cna), files, entries)
 
 
 def _is_linux(affected: Any) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any
 
@@ -80,32 +80,42 @@ def steps(
         else:
             yield from _change_steps(user, machine, first_boot_only=desired.first_boot_only)
     for group in desired.groups:
-        for member in group.members:
-            if has_account(member):
-                yield Run(("usermod", "--append", "--groups", group.name, member))
-            else:
-                refusals.append(f"{member} is not added to {group.name}: no such user")
+        yield from _membership_steps(group, has_account, refusals)
     users = [user for user in users if user.exists and has_account(user.name)]
     yield from privileges.password_steps(desired, machine, has_account, refusals, notes)
     yield from privileges.sudo_steps(users, machine, store.name, prune=store.prune)
     yield from _key_steps(users, machine, refusals, store)
 
 
+def _membership_steps(
+    group: Group, has_account: Callable[[str], bool], refusals: list[str]
+) -> Iterator[Step]:
+    for member in group.members:
+        if has_account(member):
+            yield Run(("usermod", "--append", "--groups", group.name, member))
+        else:
+            refusals.append(f"{member} is not added to {group.name}: no such user")
+
+
 def _folded(users: Iterable[User]) -> list[User]:
-    """Merge each user's entries. Lists are concatenated, and otherwise the later value wins."""
+    """Return one entry for each user."""
     result: dict[str, User] = {}
     for user in users:
-        if earlier := result.get(user.name):
-            changes: dict[str, Any] = {}
-            for field in fields(User):
-                old = getattr(earlier, field.name)
-                new = getattr(user, field.name)
-                if new != field.default:
-                    changes[field.name] = (*(old or ()), *new) if isinstance(new, tuple) else new
-            changes["keys_only"] = earlier.keys_only or user.keys_only
-            user = replace(earlier, **changes)
-        result[user.name] = user
+        earlier = result.get(user.name)
+        result[user.name] = _merged(earlier, user) if earlier else user
     return list(result.values())
+
+
+def _merged(earlier: User, later: User) -> User:
+    """Merge two entries. Lists are concatenated, and otherwise the later value wins."""
+    changes: dict[str, Any] = {}
+    for field in fields(User):
+        old = getattr(earlier, field.name)
+        new = getattr(later, field.name)
+        if new != field.default:
+            changes[field.name] = (*(old or ()), *new) if isinstance(new, tuple) else new
+    changes["keys_only"] = earlier.keys_only or later.keys_only
+    return replace(earlier, **changes)
 
 
 def _key_steps(
@@ -208,9 +218,11 @@ def _options(user: User, current_uid: int | None) -> list[str]:
     ):
         if value is not None:
             options += [option, value]
-    if not is_new:
-        return options
-    options.append("--create-home" if user.create_home else "--no-create-home")
+    return [*options, *_creation_options(user)] if is_new else options
+
+
+def _creation_options(user: User) -> list[str]:
+    options = ["--create-home" if user.create_home else "--no-create-home"]
     if user.system:
         options.append("--system")
     if not user.primary_group:

@@ -48,7 +48,7 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
     Raises:
         ValueError: a link has an invalid name, or is a member of several bonds or bridges.
     """
-    result = []
+    result: list[File] = []
     configures_no_address = not any(link.has_addresses or link.is_manual for link in links)
     # These links may match several interfaces: by a pattern, a driver, or a list of MAC addresses.
     # Suppose that one of them matches `en*`, and that ens3 needs only DHCP. Without a file of its
@@ -61,22 +61,10 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
         name = re.sub(r"[^\w.-]", "_", link.name, flags=re.ASCII)[:64]
         is_container_name = (link.name_pattern or link.name).startswith(CONTAINER_PREFIXES)
         path = f"{DIRECTORY}/{'yx' if is_container_name else 'zy'}-{name}"
-        # A .link file for udev has to select a physical interface by its hardware, not by its name.
-        is_matched_by_hardware = (link.mac or link.driver) and not link.name_pattern
         if link.kind:
-            result.append(File(f"{path}.netdev", _text(_netdev(link))))
-            if link.inherits_mac and not link.mac:  # Otherwise udev would generate an address.
-                keep = [
-                    ("Match.OriginalName", _device_name(link)),
-                    ("Link.MACAddressPolicy", "none"),
-                ]
-                result.append(File(f"{path}.link", _text(keep)))
-        elif link.device_options and is_matched_by_hardware:
-            result.append(File(f"{DIRECTORY}/90-platform-{name}.link", _text(_hardware(link))))
-        elif ignored := _hardware_changes(link):
-            notes.append(
-                f"{link.name}: {ignored} ignored: match the interface by macaddress or driver only"
-            )
+            result += _virtual_device_files(link, path)
+        else:
+            result += _physical_device_files(link, name, notes)
         # If the config gives no link an address, each physical interface uses DHCP, unless a bond,
         # a bridge or a VLAN is built on it.
         uses_dhcp = link.dhcp4 or (configures_no_address and not upper_devices and not link.kind)
@@ -85,6 +73,24 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
             groups = _network(_with_bond_mtu(link, links), upper_devices, notes, dhcp4=uses_dhcp)
             result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)
+
+
+def _virtual_device_files(link: Link, path: str) -> Iterator[File]:
+    yield File(f"{path}.netdev", _text(_netdev(link)))
+    if link.inherits_mac and not link.mac:  # Otherwise udev would generate an address.
+        keep = [("Match.OriginalName", _device_name(link)), ("Link.MACAddressPolicy", "none")]
+        yield File(f"{path}.link", _text(keep))
+
+
+def _physical_device_files(link: Link, name: str, notes: list[str]) -> Iterator[File]:
+    # A .link file for udev has to select a physical interface by its hardware, not by its name.
+    is_matched_by_hardware = (link.mac or link.driver) and not link.name_pattern
+    if link.device_options and is_matched_by_hardware:
+        yield File(f"{DIRECTORY}/90-platform-{name}.link", _text(_hardware(link)))
+    elif ignored := _hardware_changes(link):
+        notes.append(
+            f"{link.name}: {ignored} ignored: match the interface by macaddress or driver only"
+        )
 
 
 def _with_bond_mtu(link: Link, links: Sequence[Link]) -> Link:
@@ -163,15 +169,7 @@ def _network(
         notes.append(f"{link.name}: its addresses are ignored: it is a member of {master.name}")
         link = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind)
         dhcp4 = False
-    options["Network.DHCP"] = _DHCP[dhcp4, link.dhcp6]
-    if (accept_ra := _accepts_ra(link)) is not None:
-        options["Network.IPv6AcceptRA"] = "yes" if accept_ra else "no"
-    if dhcp4:  # as in zz-default.network
-        options["Network.KeepConfiguration"] = "dynamic-on-stop"
-        options["DHCPv4.UseDomains"] = "yes"
-        options["DHCPv4.UseMTU"] = "no" if "Link.MTUBytes" in options else "yes"
-    elif not link.has_addresses:
-        options.setdefault("Link.RequiredForOnline", "no")
+    _add_address_options(options, link, dhcp4=dhcp4)
     if link.kind == "bridge":  # a bridge for guests has no carrier until one is attached
         options["Network.ConfigureWithoutCarrier"] = "yes"
     options |= link.options
@@ -190,6 +188,19 @@ def _network(
         yield [("Address.Address", item), *settings.items()]
     yield from (list(_route(route).items()) for route in link.routes)
     yield from (list(rule.items()) for rule in link.rules)
+
+
+def _add_address_options(options: dict[str, str], link: Link, *, dhcp4: bool) -> None:
+    """Add the settings for DHCP and router advertisements, or for a link without addresses."""
+    options["Network.DHCP"] = _DHCP[dhcp4, link.dhcp6]
+    if (accept_ra := _accepts_ra(link)) is not None:
+        options["Network.IPv6AcceptRA"] = "yes" if accept_ra else "no"
+    if dhcp4:  # as in zz-default.network
+        options["Network.KeepConfiguration"] = "dynamic-on-stop"
+        options["DHCPv4.UseDomains"] = "yes"
+        options["DHCPv4.UseMTU"] = "no" if "Link.MTUBytes" in options else "yes"
+    elif not link.has_addresses:
+        options.setdefault("Link.RequiredForOnline", "no")
 
 
 def _accepts_ra(link: Link) -> bool | None:

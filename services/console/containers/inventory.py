@@ -100,47 +100,59 @@ def combine(
             if gear_entry
             else states[service.unit]
         )
-        has_unit_limits = service.contains or service.passes_limits
-        managed_by_gear = gear_entry or service.passes_limits
-        name = service.unit.removesuffix(".service")
-        ports = gear_entry["Ports"] if gear_entry else ()
-        cgroup = None
-        if service.contains:
-            cgroup = service.unit
-        elif container:
-            cgroup = _scope(container)
-        limits_in: Literal["unit", "podman"] | None = None
-        if has_unit_limits:
-            limits_in = "unit"
-        elif container:
-            limits_in = "podman"
-        yield Workload(
-            key=service.unit,
-            name=name.removeprefix(_GEAR_PREFIX) if managed_by_gear else name,
-            manager="gear" if managed_by_gear else "Quadlet",
-            state=_service_state(*state),
-            image=service.image,
-            unit=service.unit,
-            container=container["Names"][0] if container else None,
-            cgroup=cgroup,
-            limits_in=limits_in,
-            lasting=has_unit_limits,
-            quadlet=service,
-            ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
-        )
-    for container in unclaimed.values():
-        yield Workload(
-            key=container["Id"],
-            name=container["Names"][0],
-            manager="podman",
-            state=_CONTAINER_STATES.get(container["State"], container["State"]),
-            image=container["Image"],
-            unit=_unit_of(container),
-            container=container["Names"][0],
-            cgroup=_scope(container),
-            limits_in="podman",
-            lasting=not (container.get("AutoRemove") or _unit_of(container)),
-        )
+        yield _service_workload(service, _service_state(*state), container, gear_entry)
+    yield from map(_container_workload, unclaimed.values())
+
+
+def _service_workload(
+    service: Quadlet,
+    state: str,
+    container: Mapping[str, Any] | None,
+    gear_entry: Mapping[str, Any] | None,
+) -> Workload:
+    has_unit_limits = service.contains or service.passes_limits
+    managed_by_gear = gear_entry or service.passes_limits
+    name = service.unit.removesuffix(".service")
+    ports = gear_entry["Ports"] if gear_entry else ()
+    cgroup = None
+    if service.contains:
+        cgroup = service.unit
+    elif container:
+        cgroup = _scope(container)
+    limits_in: Literal["unit", "podman"] | None = None
+    if has_unit_limits:
+        limits_in = "unit"
+    elif container:
+        limits_in = "podman"
+    return Workload(
+        key=service.unit,
+        name=name.removeprefix(_GEAR_PREFIX) if managed_by_gear else name,
+        manager="gear" if managed_by_gear else "Quadlet",
+        state=state,
+        image=service.image,
+        unit=service.unit,
+        container=container["Names"][0] if container else None,
+        cgroup=cgroup,
+        limits_in=limits_in,
+        lasting=has_unit_limits,
+        quadlet=service,
+        ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
+    )
+
+
+def _container_workload(container: Mapping[str, Any]) -> Workload:
+    return Workload(
+        key=container["Id"],
+        name=container["Names"][0],
+        manager="podman",
+        state=_CONTAINER_STATES.get(container["State"], container["State"]),
+        image=container["Image"],
+        unit=_unit_of(container),
+        container=container["Names"][0],
+        cgroup=_scope(container),
+        limits_in="podman",
+        lasting=not (container.get("AutoRemove") or _unit_of(container)),
+    )
 
 
 def _service_state(active: str, sub: str) -> str:

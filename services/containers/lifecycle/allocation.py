@@ -1,9 +1,13 @@
-"""Give a container its share of the host: ports and user IDs. It keeps them when it is replaced."""
+"""Give a container its share of the host: ports and user IDs. It keeps them when it is replaced.
+
+A port's `internal` number is the container's, and its `external` number is the host's. If the
+container is socket-activated, each port also gets a `backend` number on 127.0.0.1.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from services.containers.api.errors import Conflict
@@ -36,10 +40,7 @@ def assign_ports(
     owners = {port: other.name for other in others for port in _sockets(other.ports)}
     old_ports = old.ports if old else ()
     for port in wanted.ports:
-        colliding = (name for other_port, name in owners.items() if other_port.collides(port))
-        if owner := next(colliding, ""):
-            message = f"port {port.external} is taken by the container {owner}"
-            raise Conflict(message, f"choose another, or write {port.internal}:0 for a free one")
+        _require_unowned(port, owners)
         if port.external and not any(map(port.collides, old_ports)):
             require_free(port, is_free)
     taken = {port.external for port in wanted.ports}
@@ -57,22 +58,31 @@ def assign_ports(
 
     ports = []
     for port in wanted.ports:
-        predecessors = (
-            old_port
-            for old_port in old_ports
-            if (old_port.internal, old_port.protocol) == (port.internal, port.protocol)
-        )
-        # At another address, the old number could collide with another container's port.
-        reusable = (
-            old_port.external
-            for old_port in predecessors
-            if old_port.address == port.address or old_port.external not in _numbers(owners)
-        )
+        reusable = _reusable_numbers(port, old_ports, owners)
         external = port.external or choose(reusable, EXTERNAL_PORTS, port.protocol)
         old_backends = (own.backend for own in old_ports if own.external == external)
         backend = choose(old_backends, BACKEND_PORTS) if wanted.socket_activated else 0
         ports.append(port._replace(external=external, backend=backend))
     return replace(wanted, ports=tuple(ports))
+
+
+def _require_unowned(port: Port, owners: Mapping[Port, str]) -> None:
+    colliding = (name for other_port, name in owners.items() if other_port.collides(port))
+    if owner := next(colliding, ""):
+        message = f"port {port.external} is taken by the container {owner}"
+        raise Conflict(message, f"choose another, or write {port.internal}:0 for a free one")
+
+
+def _reusable_numbers(
+    port: Port, old_ports: Sequence[Port], owners: Mapping[Port, str]
+) -> Iterator[int]:
+    """Yield the external numbers that a port had in the replaced container, and may keep."""
+    for old_port in old_ports:
+        if (old_port.internal, old_port.protocol) != (port.internal, port.protocol):
+            continue
+        # At another address, the old number could collide with another container's port.
+        if old_port.address == port.address or old_port.external not in _numbers(owners):
+            yield old_port.external
 
 
 def require_free(port: Port, is_free: IsFree) -> None:

@@ -185,21 +185,23 @@ def reconcile(
         installed = local.get(name)
         if installed is None and entry.assignment.desired is JobState.INACTIVE:
             plan.releases[name] = entry.revision
-            continue
-        if steps := _steps_for(entry, installed):
-            lingers = installed is not None and _should_linger(entry, installed)
-            plan.steps[name] = [Linger(), *steps] if lingers else steps
+        elif steps := _steps_for(entry, installed):
+            plan.steps[name] = _with_linger(steps, entry, installed)
     for name, local_unit in local.items():
         state = local_unit.state
-        last_reported = reported.get(name)
         if name in lingering and state.active == "active":
             state = as_stopping(state)
-        has_changed = state is not last_reported and state != last_reported  # `is` is a fast path.
-        # Between `Load` and `Start`, a unit is inactive. It is reported when its steps have ended.
-        is_about_to_start = name in busy and state.active == "inactive"
-        if has_changed and (name in assigned or name in kept) and not is_about_to_start:
+        is_news = _is_news(state, reported.get(name), is_busy=name in busy)
+        if is_news and (name in assigned or name in kept):
             plan.reports.append(state)
     return plan
+
+
+def _is_news(state: UnitState, last_reported: UnitState | None, *, is_busy: bool) -> bool:
+    has_changed = state is not last_reported and state != last_reported  # `is` is a fast path.
+    # Between `Load` and `Start`, a unit is inactive. It is reported when its steps have ended.
+    is_about_to_start = is_busy and state.active == "inactive"
+    return has_changed and not is_about_to_start
 
 
 def as_stopping(state: UnitState) -> UnitState:
@@ -280,6 +282,11 @@ def _steps_to_release(assignment: Assignment, local: LocalUnit) -> list[Step]:
     if assignment.graceful and local.job:
         return [Unload()] if _is_stopped(local) else [Stop()]
     return [Stop(), Unload()]
+
+
+def _with_linger(steps: list[Step], assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
+    lingers = local is not None and _should_linger(assigned, local)
+    return [Linger(), *steps] if lingers else steps
 
 
 def _should_linger(assigned: AssignedUnit, local: LocalUnit) -> bool:

@@ -60,26 +60,29 @@ class ExpectedState:
 
 def judge(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
     """Return what one machine's state means, `waited_s` seconds after the command's request."""
-    if goal.digest and state.hash != goal.digest:
-        return Verdict.PENDING
-    is_stale = state.knows_since and state.since <= goal.before.get(state.machine, 0)
-    earlier_run_counts = state.active in _UP and not goal.restarted
-    if goal.launched and is_stale and not earlier_run_counts:
+    if _predates_request(state, goal):
         return Verdict.PENDING
     if state.outcome == Outcome.REFUSED:
         return Verdict.NOT_LOADED
     if state.load in _LOAD_FAILURES:
         is_certain = bool(state.outcome) or waited_s > _SETTLE_S
         return Verdict.NOT_LOADED if is_certain else Verdict.PENDING
-    if not goal.launched:
-        return Verdict.DONE
+    return _judge_launch(state, goal, waited_s) if goal.launched else Verdict.DONE
+
+
+def _predates_request(state: UnitState, goal: ExpectedState) -> bool:
+    """Return whether the state is that of another unit file, or of a start that does not count."""
+    if goal.digest and state.hash != goal.digest:
+        return True
+    is_stale = state.knows_since and state.since <= goal.before.get(state.machine, 0)
+    earlier_run_counts = state.active in _UP and not goal.restarted
+    return goal.launched and is_stale and not earlier_run_counts
+
+
+def _judge_launch(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
     if state.active == "failed" or state.outcome == Outcome.NOT_STARTED:
         return Verdict.FAILED
-    restarting = "auto-restart" in state.sub
-    has_restarted = state.restarts != 0 or restarting
-    if state.restarts > 1 or (goal.strict and has_restarted):
-        return Verdict.LOOPING
-    if restarting and waited_s > _RESTART_GRACE_S:
+    if _is_looping(state, goal, waited_s):
         return Verdict.LOOPING
     if state.health == Health.UNHEALTHY:
         return Verdict.UNHEALTHY
@@ -91,6 +94,14 @@ def judge(state: UnitState, goal: ExpectedState, waited_s: float) -> Verdict:
     if state.outcome == Outcome.SKIPPED:
         return Verdict.SKIPPED
     return Verdict.ENDED if goal.must_stay_up or state.outcome == Outcome.STOPPED else Verdict.DONE
+
+
+def _is_looping(state: UnitState, goal: ExpectedState, waited_s: float) -> bool:
+    restarting = "auto-restart" in state.sub
+    has_restarted = state.restarts != 0 or restarting
+    if state.restarts > 1 or (goal.strict and has_restarted):
+        return True
+    return restarting and waited_s > _RESTART_GRACE_S
 
 
 def is_dead(state: UnitState) -> bool:

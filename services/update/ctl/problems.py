@@ -19,11 +19,25 @@ _STATUS = "see: strakectl status"
 
 def problems(snapshot: Snapshot) -> Iterator[Problem]:
     """Yield the reasons why the machine does not get to the release that it should run."""
-    state = snapshot.state
-    reboot = snapshot.reboot
     # `./strake push` has put a development image or files on the machine.
     if snapshot.modified:
         yield Problem("modified", *development.describe(snapshot.modified))
+    yield from _update_problems(snapshot)
+    yield from _reboot_problems(snapshot)
+    for entry in snapshot.extensions.entries:
+        if entry.problem:
+            message = f"the extension {entry.name} is not loaded: {entry.problem}"
+            hint = entry.hint or "see: strakectl extension list"
+            yield Problem("extension-not-loaded", message, hint, "critical", entry.name)
+    # Each of these notes names a drain hook or a health check that cannot be run.
+    for note in snapshot.reboot.notes:
+        yield Problem("hook-skipped", note, "repair the file, or delete it")
+    if message := support.warning(snapshot.support_end, utc_now().date()):
+        hint = "move to a release with a longer support period; see: strakectl update --dry-run"
+        yield Problem("support-end", message, hint)
+
+
+def _update_problems(snapshot: Snapshot) -> Iterator[Problem]:
     for error in filter(None, (*snapshot.errors, snapshot.settings.rebuilder_policy.error)):
         yield Problem("update-settings", f"updates stand still: {error.message}", error.hint)
     if failure := snapshot.failure:
@@ -35,9 +49,13 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
         kind = "update-not-reproducible" if awaited.disputed else "update-awaits-rebuilders"
         yield Problem(kind, awaited.message, awaited.hint, subject=awaited.version)
     # The last update is reported only while the machine runs the release that it rolled back to.
-    for last in state.history[-1:]:
+    for last in snapshot.state.history[-1:]:
         if last.result is Result.FAILED and str(last.previous) == snapshot.version:
             yield _rolled_back(last)
+
+
+def _reboot_problems(snapshot: Snapshot) -> Iterator[Problem]:
+    reboot = snapshot.reboot
     if reboot.postponed is not None:
         message = f"the reboot is postponed: {reboot.postponed.message}"
         yield Problem("reboot-postponed", message, reboot.postponed.hint or _STATUS)
@@ -49,17 +67,6 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
     # The machine has not given back the cluster's reboot lock that it took for its last reboot.
     if reboot.holding is not None:
         yield Problem("reboot-lock-held", reboot.holding.message, reboot.holding.hint or _STATUS)
-    for entry in snapshot.extensions.entries:
-        if entry.problem:
-            message = f"the extension {entry.name} is not loaded: {entry.problem}"
-            hint = entry.hint or "see: strakectl extension list"
-            yield Problem("extension-not-loaded", message, hint, "critical", entry.name)
-    # Each of these notes names a drain hook or a health check that cannot be run.
-    for note in reboot.notes:
-        yield Problem("hook-skipped", note, "repair the file, or delete it")
-    if message := support.warning(snapshot.support_end, utc_now().date()):
-        hint = "move to a release with a longer support period; see: strakectl update --dry-run"
-        yield Problem("support-end", message, hint)
 
 
 def _rolled_back(entry: Installation) -> Problem:

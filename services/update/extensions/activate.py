@@ -77,13 +77,25 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     if had_console and not host.is_loaded(COCKPIT):
         # Units keep running when their files disappear, and so would the open sessions.
         host.systemctl("stop", *_CONSOLE_UNITS, check=False)
-    for name in sorted(downloaded):
+    _require_loaded(host, inventory, downloaded)
+    _repeat_failed_health_checks(host, inventory, store)
+    if COCKPIT in to_load:
+        _open_console(host)
+
+
+def _require_loaded(host: ExtensionHost, inventory: ExtensionInventory, names: set[str]) -> None:
+    for name in sorted(names):
         if not host.is_loaded(name):
             raise ExtensionError(
                 f"the extension {name} is enabled, but not loaded: {inventory.why_not_merged()}",
                 "check the log",
                 command="journalctl -b -u systemd-sysext",
             )
+
+
+def _repeat_failed_health_checks(
+    host: ExtensionHost, inventory: ExtensionInventory, store: ExtensionStore
+) -> None:
     # An "absent" file in the store records that the release does not publish the extension.
     is_complete = all(
         host.is_loaded(name) or store.has(inventory.running, name, "absent")
@@ -93,8 +105,6 @@ def activate(host: ExtensionHost, *, replaced: bool = False) -> None:
     # starting boot-complete.target runs the checks again.
     if is_complete and _has_failed(host, "strake-health.service"):
         _start(host, ["boot-complete.target"])
-    if COCKPIT in to_load:
-        _open_console(host)
 
 
 def _open_console(host: ExtensionHost) -> None:

@@ -66,11 +66,7 @@ def describe(
         needs_a_look = rollout.stalled_at and names
         hint = _look_at(names) if needs_a_look else "the rollout goes on by itself"
     if rollout.moved_at and stands_still(rollout, group_count, now):
-        causes = [] if blocked else list(_causes(group_count))
-        # Once a stall has been reported, the report names the awaited machines. Otherwise the
-        # rollout only waits for machines to reboot, and the status has to name them.
-        if names and not rollout.stalled_at:
-            causes.append(f"waiting for {names}")
+        causes = _standstill_causes(rollout, group_count, names, is_blocked=bool(blocked))
         text = "; ".join((f"no progress since {moment(rollout.moved_at)}: {text}", *causes))
     is_current = state.group.rollout_id == rollout.id
     warnings = _warnings(state, rollout, group_count, names) if is_current else ()
@@ -98,6 +94,17 @@ def stands_still(rollout: Rollout, group_count: GroupCount, now: float) -> bool:
     is_put_off = group_count.reasons[Reason.MACHINE] and seconds_unmoved >= DAY
     is_stalled = rollout.stalled_at and rollout.stalled_at >= (rollout.moved_at or 0)
     return rollout.state is RolloutState.RUNNING and bool(is_stalled or is_put_off)
+
+
+def _standstill_causes(
+    rollout: Rollout, group_count: GroupCount, names: str, *, is_blocked: bool
+) -> list[str]:
+    causes = [] if is_blocked else list(_causes(group_count))
+    # Once a stall has been reported, the report names the awaited machines. Otherwise the rollout
+    # only waits for machines to reboot, and the status has to name them.
+    if names and not rollout.stalled_at:
+        causes.append(f"waiting for {names}")
+    return causes
 
 
 def _causes(group_count: GroupCount) -> Iterator[str]:
@@ -185,17 +192,28 @@ def blocker(
         return _unmatched(rollout)
     if obstacle := next(_held_up(rollout, names), None):
         return obstacle
-    is_all_tried = group_count.updated + group_count.failed >= group_count.members
-    if is_all_tried and group_count.silent:
+    return (
+        _ended_in_failures(rollout, group_count, names)
+        or _nothing_to_update(rollout, group_count)
+        or _only_left_out_remain(group_count)
+        or waits_for_operator(rollout)
+    )
+
+
+def _ended_in_failures(rollout: Rollout, group_count: GroupCount, names: str) -> Obstacle | None:
+    """Return an obstacle if all members have tried, and some are silent or too many failed."""
+    if group_count.updated + group_count.failed < group_count.members:
+        return None
+    if group_count.silent:
         text = f"waiting for {counted(group_count.silent, 'machine')} that stopped reporting"
         return Obstacle(text, _look_at(names))
-    if (
-        is_all_tried
-        and group_count.failed
-        and not is_enough(rollout, group_count.updated, group_count)
-    ):
+    if group_count.failed and not is_enough(rollout, group_count.updated, group_count):
         text = f"too few updates succeeded: {counted(group_count.failed, 'machine')} failed"
         return Obstacle(text, f"{_look_at(names)}; `rollout reset --retry` tries again now")
+    return None
+
+
+def _nothing_to_update(rollout: Rollout, group_count: GroupCount) -> Obstacle | None:
     # If all machines were installed with the version, no update can prove the stage.
     has_updated = any(evidence.updated for evidence in rollout.evidence.values())
     is_unneeded = (
@@ -206,6 +224,10 @@ def blocker(
             f"waiting for a machine that needs the update to {rollout.version}",
             "the rollout goes on by itself when one checks in",
         )
+    return None
+
+
+def _only_left_out_remain(group_count: GroupCount) -> Obstacle | None:
     # Some machines cannot get the release, for one of the reasons in `_LEFT_OUT`. The rollout is
     # blocked if all other members have updated or failed. A machine whose architecture has no build
     # is not one of the `members`, so it is not added to the sum.
@@ -214,7 +236,7 @@ def blocker(
     )
     if left_out and group_count.updated + group_count.failed + left_out >= group_count.members:
         return next(_left_out(group_count))
-    return waits_for_operator(rollout)
+    return None
 
 
 def _held_up(rollout: Rollout, names: str) -> Iterator[Obstacle]:

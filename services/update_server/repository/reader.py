@@ -20,7 +20,7 @@ import contextlib
 import datetime
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -97,34 +97,28 @@ def read(
         unchanged = previous is not None and previous.snapshot == session.snapshot.version
         # At a URL, the files that were there before are trusted until the repository changes.
         known_served = previous.served if previous and unchanged and not location.directory else ()
-        for channel in channels:
-            offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
-            barriers = {offer.barrier for offer in offers}
-            for rank, offer in enumerate(offers):
-                version = str(offer.version)
-                key = (channel.name, version)
-                package = packages[version]
-                if package.offers[channel.name].pruned:
-                    continue
-                # `rank` is 0 for the channel's newest release.
-                is_relevant = location.directory or rank < _NEWEST or offer.version in barriers
-                is_known_complete = rank >= _WATCHED and key in known_served
-                signed_variants = {files.variant.name for files in offer.all_files}
-                present_variants = signed_variants
-                if is_relevant and not is_known_complete:
-                    present_variants = _present(source, channel.name, offer)
-                if present_variants == signed_variants:
-                    served.add(key)
-                else:
-                    served.update((*key, variant) for variant in present_variants)
-                if not present_variants:
-                    missing.add(key)
-                elif rank < _NEWEST and not package.release_notes:
-                    old = (
-                        previous.packages[version] if previous and key in previous.served else None
-                    )
-                    notes = _notes(session, channel.name, package, old, unchanged=unchanged)
-                    packages[version] = replace(package, release_notes=notes)
+        for name, offer, rank, is_barrier in _ranked_offers(channels):
+            version = str(offer.version)
+            key = (name, version)
+            package = packages[version]
+            if package.offers[name].pruned:
+                continue
+            is_relevant = location.directory or rank < _NEWEST or is_barrier
+            is_known_complete = rank >= _WATCHED and key in known_served
+            signed_variants = {files.variant.name for files in offer.all_files}
+            present_variants = signed_variants
+            if is_relevant and not is_known_complete:
+                present_variants = _present(source, name, offer)
+            if present_variants == signed_variants:
+                served.add(key)
+            else:
+                served.update((*key, variant) for variant in present_variants)
+            if not present_variants:
+                missing.add(key)
+            elif rank < _NEWEST and not package.release_notes:
+                old = _served_package(previous, name, version)
+                notes = _notes(session, name, package, old, unchanged=unchanged)
+                packages[version] = replace(package, release_notes=notes)
         names = tuple(channel.name for channel in channels)
         snapshot = session.snapshot.version
         vulnerability_lists = advisories.read(
@@ -141,6 +135,25 @@ def read(
         frozenset(missing),
         vulnerability_lists,
     )
+
+
+def _ranked_offers(channels: list[trust.Channel]) -> Iterator[tuple[str, trust.Offer, int, bool]]:
+    """Yield each offer with its channel's name, its rank, and whether it is an update barrier.
+
+    The rank is 0 for a channel's newest release.
+    """
+    for channel in channels:
+        offers = sorted(channel.offers, key=lambda offer: offer.version, reverse=True)
+        barriers = {offer.barrier for offer in offers}
+        for rank, offer in enumerate(offers):
+            yield channel.name, offer, rank, offer.version in barriers
+
+
+def _served_package(contents: Contents | None, channel: str, version: str) -> Package | None:
+    """Return a release from a reading, if that found all its files in the channel."""
+    if contents and (channel, version) in contents.served:
+        return contents.packages[version]
+    return None
 
 
 def _usable_channels(

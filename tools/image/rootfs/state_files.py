@@ -63,30 +63,40 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
             yield replace(node, path=f"{FACTORY}/{path}")
         if path == "var" or path in declared:
             continue
-        # `owner` has the names of the user and the group, or empty strings if only IDs are known.
-        user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
-        name = _escaped(f"/{path}")
-        source = _escaped(f"/{FACTORY}/{path}")
-        # The prefix `:` applies a mode or an owner only when the path is created.
-        if node.kind is Kind.DIRECTORY:
-            lines.append(f"d {name} :{node.mode:04o} :{user} :{group} -")
-            entries[f"/{path}"] = _entry(node)
-            continue
+        lines.append(_tmpfiles_line(path, node))
         # What a script has made may be part of a database, whose files must not change singly.
-        if node.origin != scripts:
+        if node.kind is Kind.DIRECTORY or node.origin != scripts:
             entries[f"/{path}"] = _entry(node)
-        if node.kind is Kind.SYMLINK:
-            lines.append(f"L {name} - - - - {_escaped(node.target)}")
-        elif node.blob is not None and node.blob.size > 0:
+        if _has_content(node):
             yield replace(node, path=f"{FACTORY}/{path}")
-            lines.append(f"C {name} :{node.mode:04o} :{user} :{group} - {source}")
-        else:
-            lines.append(f"f {name} :{node.mode:04o} :{user} :{group} -")
     text = "".join(f"{line}\n" for line in ("# The files that packages need on STATE.", *lines))
     yield file(TMPFILES, text.encode(), "tmpfiles.d")
     if entries:
         listed = {"following": [f"/{path}" for path in sorted(following)], "entries": entries}
         yield file(FOLLOWING, json.dumps(listed).encode(), "tmpfiles.d")
+
+
+def _tmpfiles_line(path: str, node: Node) -> str:
+    """Return the line that creates a node at `path` on STATE."""
+    name = _escaped(f"/{path}")
+    if node.kind is Kind.SYMLINK:
+        return f"L {name} - - - - {_escaped(node.target)}"
+    # `owner` has the names of the user and the group, or empty strings if only IDs are known.
+    user, group = node.owner if all(node.owner) else (str(node.uid), str(node.gid))
+    # The prefix `:` applies a mode or an owner only when the path is created.
+    attributes = f":{node.mode:04o} :{user} :{group} -"
+    if node.kind is Kind.DIRECTORY:
+        return f"d {name} {attributes}"
+    if _has_content(node):
+        source = _escaped(f"/{FACTORY}/{path}")
+        return f"C {name} {attributes} {source}"
+    return f"f {name} {attributes}"
+
+
+def _has_content(node: Node) -> bool:
+    if node.kind in (Kind.DIRECTORY, Kind.SYMLINK):
+        return False
+    return node.blob is not None and node.blob.size > 0
 
 
 def _following_top(path: str) -> str:

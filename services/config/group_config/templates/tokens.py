@@ -1,9 +1,9 @@
-"""Splits a template into text and the tokens of its actions."""
+"""Splits a template into text and the tokens of its actions, which are the parts in `{{ }}`."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import NamedTuple
 
 from services.config.group_config.templates.values import TemplateError
@@ -52,22 +52,27 @@ def tokens(source: str) -> Iterator[Token]:
             yield Token("end", "", line)
             return
         line += source.count("\n", position, opening.end())
-        position = opening.end()
-        adjoins = False
-        kind = ""
-        if comment := _COMMENT.match(source, position):
-            position = comment.end()
-            line += comment[0].count("\n")
-        while kind != "close":
-            match = _TOKEN.match(source, position)
-            if match is None:
-                found = source[position : position + 1]
-                reason = f"unexpected {found!r} in an action" if found else "unclosed action"
-                raise TemplateError(reason, line)
-            kind = match.lastgroup or ""
-            if kind != "space" and not comment:
-                yield Token(kind, match[0], line, adjoins)
-            adjoins = kind != "space"
-            trims_next_text = kind == "close" and match[0].endswith("-}}")
-            position = match.end()
-            line += match[0].count("\n")
+        closing = yield from _action_tokens(source, opening.end(), line)
+        line += source.count("\n", opening.end(), closing.end())
+        position = closing.end()
+        trims_next_text = closing[0].endswith("-}}")
+
+
+def _action_tokens(source: str, position: int, line: int) -> Generator[Token, None, re.Match[str]]:
+    """Yield the tokens from `position` to the end of the action, and return the match of `}}`."""
+    if comment := _COMMENT.match(source, position):
+        position = comment.end()
+        line += comment[0].count("\n")
+    adjoins = False
+    while match := _TOKEN.match(source, position):
+        kind = match.lastgroup or ""
+        if kind != "space" and not comment:
+            yield Token(kind, match[0], line, adjoins)
+        if kind == "close":
+            return match
+        adjoins = kind != "space"
+        position = match.end()
+        line += match[0].count("\n")
+    found = source[position : position + 1]
+    reason = f"unexpected {found!r} in an action" if found else "unclosed action"
+    raise TemplateError(reason, line)

@@ -79,10 +79,14 @@ def link(args: Namespace, client: Client) -> int:
             [{"Host": str(locator.host), **report.data} for locator, report in reports]
         )
     else:
-        for locator, report in reports:
-            if changing:
-                print(f"Links set on {locator}")
-            for line in (report.text or "no links").splitlines():
-                print(f"{locator}: {line}")
+        _print_reports(reports, changed=changing)
     is_down = any(not state["Up"] for _, report in reports for state in report.data["Links"])
     return output.report_errors(outcomes) or int(is_down and not changing)
+
+
+def _print_reports(reports: list[tuple[Locator, Response]], *, changed: bool) -> None:
+    for locator, report in reports:
+        if changed:
+            print(f"Links set on {locator}")
+        for line in (report.text or "no links").splitlines():
+            print(f"{locator}: {line}")

@@ -59,23 +59,30 @@ def interpolate(
             parts.append(variables.get(name, ""))
         else:
             end = _closing_brace(text, position)
-            # In `${NAME:-WORD}`, the colon makes an empty variable count as unset.
-            is_set = bool(variables.get(name)) if operator[0] == ":" else name in variables
-            kind = operator[-1]
-            uses_word = is_set if kind == "+" else not is_set
-            if uses_word:
+            if _uses_word(name, operator, variables):
                 value = interpolate(text[position:end], variables, on_unset, depth + 1)
-                if kind == "?":
-                    message = f"the variable {name} is required{f': {value}' if value else ''}"
-                    raise Invalid(message, "set it in .env, or in the environment")
+                if operator.endswith("?"):
+                    raise _required(name, value)
                 parts.append(value)
-            elif kind != "+":
+            elif not operator.endswith("+"):
                 parts.append(variables[name])
             position = end + 1
         size += len(parts[-1])
         if size > _MAX_CHARACTERS:
             raise Invalid(f"a value is longer than {_MAX_CHARACTERS} characters")
     return "".join(parts) + text[position:]
+
+
+def _uses_word(name: str, operator: str, variables: Mapping[str, str]) -> bool:
+    """Return whether a reference such as `${NAME:-WORD}` or `${NAME+WORD}` takes its WORD."""
+    # The colon makes an empty variable count as unset.
+    is_set = bool(variables.get(name)) if operator.startswith(":") else name in variables
+    return is_set if operator.endswith("+") else not is_set
+
+
+def _required(name: str, reason: str) -> Invalid:
+    message = f"the variable {name} is required{f': {reason}' if reason else ''}"
+    return Invalid(message, "set it in .env, or in the environment")
 
 
 def names_in(text: str) -> list[str]:
@@ -114,37 +121,46 @@ def parse_file(
         if not (entry := _ENTRY.match(text, skipped.end())):
             hint = "write NAME=VALUE, and close each quote"
             raise Invalid(f"{where}:{line}: the line is malformed", hint)
-
-        def on_unset(name: str, line: int = line) -> None:
-            # What looks like a name may be the end of a password.
-            warn(
-                f"{where}:{line}: a variable is not set, and counts as empty; to keep a $,"
-                " put the value in single quotes"
-            )
-
         name = entry["name"]
-        template = None
-        if entry["single"] is not None:
-            variables[name] = entry["single"].replace("\\'", "'")
-        elif entry["double"] is not None:
-            template = re.sub(r"\\(0[0-3][0-7]{2}|.)", _unescaped, entry["double"])
-        elif entry["bare"] is not None:
-            template = entry["bare"].lstrip().partition(" #")[0].rstrip()
-            if re.match(r"[ \t]+#", entry["bare"]) or "\t#" in template:
-                warn(f"{where}:{line}: as in Compose, this # starts no comment; quote the value")
+        value = _value_of(entry, f"{where}:{line}", visible, warn)
+        if value is not None:
+            variables[name] = value
         elif name in known:
             variables[name] = known[name]
-        try:
-            if template is not None:
-                variables[name] = interpolate(template, visible, on_unset)
-        except Invalid as error:
-            raise Invalid(f"{where}:{line}: {error.message}", error.advice) from None
         size += len(variables.get(name, ""))
         if size > _MAX_CHARACTERS:
             raise Invalid(f"{where}:{line}: the values have more than {_MAX_CHARACTERS} characters")
         position = entry.end()
         line += entry[0].count("\n")
     return variables
+
+
+def _value_of(
+    entry: re.Match[str], place: str, visible: Mapping[str, str], warn: Callable[[str], None]
+) -> str | None:
+    """Return the value in a match of `_ENTRY`, or None if the line has only a name."""
+
+    def on_unset(name: str) -> None:
+        # What looks like a name may be the end of a password.
+        warn(
+            f"{place}: a variable is not set, and counts as empty; to keep a $,"
+            " put the value in single quotes"
+        )
+
+    if entry["single"] is not None:
+        return entry["single"].replace("\\'", "'")
+    if entry["double"] is not None:
+        template = re.sub(r"\\(0[0-3][0-7]{2}|.)", _unescaped, entry["double"])
+    elif entry["bare"] is not None:
+        template = entry["bare"].lstrip().partition(" #")[0].rstrip()
+        if re.match(r"[ \t]+#", entry["bare"]) or "\t#" in template:
+            warn(f"{place}: as in Compose, this # starts no comment; quote the value")
+    else:
+        return None
+    try:
+        return interpolate(template, visible, on_unset)
+    except Invalid as error:
+        raise Invalid(f"{place}: {error.message}", error.advice) from None
 
 
 def _unescaped(match: re.Match[str]) -> str:

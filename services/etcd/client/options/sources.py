@@ -153,6 +153,19 @@ def _by_newer_names(given: Settings, values: Mapping[str, Any]) -> Iterator[tupl
 
 def read_file(path: Path) -> tuple[Settings, tuple[str, ...]]:
     """Return the settings in a config file, and its unknown keys. Raises OptionError."""
+    by_key = _flattened(_load_mapping(path), path)
+    options = {name: BY_NAME.get(_FILE_NAMES.get(name, name)) for name in by_key}
+    given: Settings = {}
+    for name, option in options.items():
+        if option is None or by_key[name] is None:
+            continue
+        selects_default = option.blank_in_file and by_key[name] == ""
+        if not selects_default:
+            given[option.name] = Setting(_as_text(by_key[name]), f"{path}: {name}")
+    return given, tuple(name for name, option in options.items() if not option)
+
+
+def _load_mapping(path: Path) -> dict[Any, Any]:
     import yaml  # imported lazily: it takes 1 MB of memory, and most members do not need it
 
     try:
@@ -163,6 +176,11 @@ def read_file(path: Path) -> tuple[Settings, tuple[str, ...]]:
         raise OptionError(f"{path}: invalid YAML: {error}") from error
     if not isinstance(content, dict):
         raise OptionError(f"{path}: expected a YAML mapping")
+    return content
+
+
+def _flattened(content: dict[Any, Any], path: Path) -> dict[str, Any]:
+    """Return a config file's values by key, with those of its sections at the top level."""
     by_key: dict[str, Any] = {}
     for key, value in content.items():
         if key in _SECTIONS:
@@ -175,15 +193,7 @@ def read_file(path: Path) -> tuple[Settings, tuple[str, ...]]:
             by_key[key] = "on" if value else "off"
         else:
             by_key[str(key)] = value
-    options = {name: BY_NAME.get(_FILE_NAMES.get(name, name)) for name in by_key}
-    given: Settings = {}
-    for name, option in options.items():
-        if option is None or by_key[name] is None:
-            continue
-        selects_default = option.blank_in_file and by_key[name] == ""
-        if not selects_default:
-            given[option.name] = Setting(_as_text(by_key[name]), f"{path}: {name}")
-    return given, tuple(name for name, option in options.items() if not option)
+    return by_key
 
 
 def _discovery_settings(section: Any) -> dict[str, Any]:
