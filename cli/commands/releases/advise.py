@@ -1,4 +1,8 @@
-"""`./strake publish-advisories`: publish the VEX documents and advisories of channels."""
+"""`./strake publish-advisories`: publish the VEX documents and advisories of channels.
+
+A VEX (Vulnerability Exploitability eXchange) document says which vulnerabilities affect a release.
+A decision is an entry of the brand's audit.toml about a vulnerability.
+"""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -109,10 +113,9 @@ def publish_advisories(
     ./strake publish-advisories stable --releases 3
     ./strake publish-advisories --daily systemd | sh     install a timer
     """
-    if force and scheduler:
-        raise click.UsageError("--force is for one run, and cannot be combined with --daily")
-    if why and scheduler:
-        raise click.UsageError("--why is for one run, and cannot be combined with --daily")
+    if scheduler and (force or why):
+        option = "--force" if force else "--why"
+        raise click.UsageError(f"{option} is for one run, and cannot be combined with --daily")
     repo = open_repository(repository, keys, brand)
     selected_brand = load_brand(brand_dir(brand))
     if scheduler is not None:
@@ -167,14 +170,22 @@ def publish_advisories(
         return
     newest = {str(versions[0]) for versions in versions_by_channel.values()}
     _print_table(rows, newest, verbose=verbose)
+    _warn_of_gaps(drafts)
+    repo.deliver(click.get_current_context().params)
+    _print_next_step(repo, versions_by_channel)
+
+
+def _warn_of_gaps(drafts: Iterable[statements.Draft]) -> None:
     gaps: dict[str, set[Version]] = {}
     for draft in drafts:
         for gap in draft.assessment.gaps:
             gaps.setdefault(gap, set()).add(draft.version)
     for gap, versions in gaps.items():
         click.echo(f"warning: {named_versions(versions)}: {gap}", err=True)
-    repo.deliver(click.get_current_context().params)
-    for name in versions_by_channel:
+
+
+def _print_next_step(repo: Repository, channels: Iterable[str]) -> None:
+    for name in channels:
         click.echo(f"published {repo.store.directory / names.fixed_path(name, '')}")
     is_uploaded = not may_be_served_elsewhere(repo.store)
     text = "verify it" if is_uploaded else "verify it, and then upload the repository"

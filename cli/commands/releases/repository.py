@@ -122,14 +122,7 @@ def configure(
     ./strake repository configure --public-url https://os.example.org
     ./strake repository configure --keep-releases 5 --dry-run
     """
-
-    def change(old: Settings) -> Settings:
-        if public_url is not None:
-            old = replace(old, public_url=None if public_url == "none" else public_url.rstrip("/"))
-        if keep_releases is not None:
-            old = replace(old, keep_releases=None if keep_releases == "all" else int(keep_releases))
-        return old
-
+    change = partial(_with_options, public_url=public_url, keep_releases=keep_releases)
     store = Store(repository_dir(repository, brand))
     new = change(settings.load(store))
     exists = store.exists()
@@ -151,31 +144,13 @@ def configure(
     if keep_releases and new.keep_releases == 1:
         log("warning: if you withdraw the only release that is kept, its channel has no images")
     if as_json:
-        rows = [
-            {
-                "channel": pruning.channel,
-                "version": str(pruning.version),
-                "files": len(pruning.files),
-                "size": pruning.size,
-            }
-            for pruning in due
-        ]
-        also_kept = {
-            str(version): reason for reason, versions in kept.items() for version in versions
-        }
-        document = {**asdict(new), "served": copies, "to_prune": rows, "also_kept": also_kept}
+        document = {**asdict(new), "served": copies, **_retention_as_json(due, kept)}
         if effect:
             document |= effect_as_json(effect, dry_run=dry_run)
         click.echo(json.dumps(document, indent=2))
         return
-    click.echo(f"served copies:  {', '.join(copies) or 'none'}")
-    click.echo(f"public URL:     {new.public_url or 'none'}")
-    click.echo(f"releases kept:  {new.keep_releases or 'all'}")
-    for pruning in due:
-        files = f"{counted(len(pruning.files), 'file')}, {megabytes(pruning.size)}"
-        click.echo(f"{pruning.version} in {pruning.channel} will lose {files}")
-    for reason, versions in kept.items():
-        click.echo(f"also kept:      {named_versions(versions)} ({reason})")
+    _print_settings(new, copies)
+    _print_retention(due, kept)
     if effect:
         print_effect(effect, dry_run=dry_run)
     if dry_run:
@@ -185,6 +160,42 @@ def configure(
         suggest("apply it now", command="./strake refresh", err=True)
     elif public_url and new.public_url and exists:
         suggest("try the URL", command="./strake repository probe", err=True)
+
+
+def _with_options(old: Settings, *, public_url: str | None, keep_releases: str | None) -> Settings:
+    if public_url is not None:
+        old = replace(old, public_url=None if public_url == "none" else public_url.rstrip("/"))
+    if keep_releases is not None:
+        old = replace(old, keep_releases=None if keep_releases == "all" else int(keep_releases))
+    return old
+
+
+def _print_settings(new: Settings, copies: Sequence[str]) -> None:
+    click.echo(f"served copies:  {', '.join(copies) or 'none'}")
+    click.echo(f"public URL:     {new.public_url or 'none'}")
+    click.echo(f"releases kept:  {new.keep_releases or 'all'}")
+
+
+def _print_retention(due: list[Pruning], kept: dict[str, list[Version]]) -> None:
+    for pruning in due:
+        files = f"{counted(len(pruning.files), 'file')}, {megabytes(pruning.size)}"
+        click.echo(f"{pruning.version} in {pruning.channel} will lose {files}")
+    for reason, versions in kept.items():
+        click.echo(f"also kept:      {named_versions(versions)} ({reason})")
+
+
+def _retention_as_json(due: list[Pruning], kept: dict[str, list[Version]]) -> dict[str, object]:
+    rows = [
+        {
+            "channel": pruning.channel,
+            "version": str(pruning.version),
+            "files": len(pruning.files),
+            "size": pruning.size,
+        }
+        for pruning in due
+    ]
+    also_kept = {str(version): reason for reason, versions in kept.items() for version in versions}
+    return {"to_prune": rows, "also_kept": also_kept}
 
 
 def _preview_retention(

@@ -7,7 +7,7 @@ because the image's own preset file ends with `disable *`, which hides every lat
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from services.config.apply.steps import Step, Write
@@ -40,20 +40,31 @@ def selection(scope: str, steps: Sequence[Step], machine: MachineView) -> dict[s
     presets = [p for p in writes if (match := PRESET.fullmatch(p)) and match[1] == scope]
     if not presets:
         return {}
-    directories = [f"{root}/systemd/{scope}" for root in ("/etc", "/run", "/usr/lib")]
-    names = {name for directory in directories for name in machine.listdir(directory)}
-    names |= {path.rpartition("/")[2] for path in writes if path.rpartition("/")[0] in directories}
-    units = sorted(name for name in names if not name.endswith((".d", ".wants", ".requires")))
+    units = _unit_names(scope, writes, machine)
     decided: dict[str, bool | None] = {}  # None: the first matching rule is not applied
     for path in sorted(presets, key=lambda path: path.rpartition("/")[2]):
-        for verb, pattern, instances in rules(writes[path].decode(errors="replace")):
-            decision = (verb == "enable") if is_applied(verb, pattern) else None
-            for name in (name for name in units if fnmatchcase(name, pattern)):
-                instance_names = [name.replace("@.", f"@{instance}.") for instance in instances]
-                for unit in instance_names or [name]:
-                    decided.setdefault(unit, decision)
+        for unit, decision in _decisions(writes[path].decode(errors="replace"), units):
+            decided.setdefault(unit, decision)
     return {
         name: enabled
         for name, enabled in decided.items()
         if enabled is not None and "@." not in name
     }
+
+
+def _unit_names(scope: str, written: Iterable[str], machine: MachineView) -> list[str]:
+    """Return the units that the machine has, and those among the `written` paths."""
+    directories = [f"{root}/systemd/{scope}" for root in ("/etc", "/run", "/usr/lib")]
+    names = {name for directory in directories for name in machine.listdir(directory)}
+    names |= {path.rpartition("/")[2] for path in written if path.rpartition("/")[0] in directories}
+    return sorted(name for name in names if not name.endswith((".d", ".wants", ".requires")))
+
+
+def _decisions(preset: str, units: Sequence[str]) -> Iterator[tuple[str, bool | None]]:
+    """Yield each unit that a rule matches, and whether that rule enables it."""
+    for verb, pattern, instances in rules(preset):
+        decision = (verb == "enable") if is_applied(verb, pattern) else None
+        for name in (name for name in units if fnmatchcase(name, pattern)):
+            instance_names = [name.replace("@.", f"@{instance}.") for instance in instances]
+            for unit in instance_names or [name]:
+                yield unit, decision

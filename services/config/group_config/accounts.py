@@ -87,10 +87,7 @@ def converge(
             run(command)
     after = _users(machine)
     originals = {name: values for name, values in old.originals.items() if name not in changed}
-    for name in changed & after.keys():
-        earlier = before.get(name, _NEW_USER)
-        if different := {key: value for key, value in earlier.items() if after[name][key] != value}:
-            originals[name] = different
+    originals |= _overwritten(changed, before, after)
     created_users = [name for name in after if name in old.users or name not in before]
     created_groups = [
         name for name in _groups(machine) if name in old.groups or name not in groups_before
@@ -99,6 +96,18 @@ def converge(
         run(Run(("groupdel", name)))
         created_groups.remove(name)
     return Record(created_users, created_groups, originals, new_fingerprints)
+
+
+def _overwritten(
+    changed: set[str], before: dict[str, Fields], after: dict[str, Fields]
+) -> dict[str, Fields]:
+    """Return, for each changed user, the earlier values of the fields that differ now."""
+    originals = {}
+    for name in changed & after.keys():
+        earlier = before.get(name, _NEW_USER)
+        if different := {key: value for key, value in earlier.items() if after[name][key] != value}:
+            originals[name] = different
+    return originals
 
 
 def _taking_back(
@@ -143,14 +152,18 @@ def _commands(
         ),
     )
     for part in parts:
-        refusals: list[str] = []
-        steps = list(planner.steps(part, _WithoutMarkers(machine), refusals, [], KEYS))
-        if refusals:
-            raise ConfigError(refusals[0])
-        for step in steps:
-            if isinstance(step, Run):
-                is_deletion = step.argv[0] == "userdel"  # without --remove, which erases the home
-                yield Run(("userdel", step.argv[-1])) if is_deletion else step
+        yield from _planned_commands(part, machine)
+
+
+def _planned_commands(part: DesiredState, machine: MachineView) -> Iterator[Run]:
+    refusals: list[str] = []
+    steps = list(planner.steps(part, _WithoutMarkers(machine), refusals, [], KEYS))
+    if refusals:
+        raise ConfigError(refusals[0])
+    for step in steps:
+        if isinstance(step, Run):
+            is_deletion = step.argv[0] == "userdel"  # without --remove, which erases the home
+            yield Run(("userdel", step.argv[-1])) if is_deletion else step
 
 
 class _WithoutMarkers(Simulation):

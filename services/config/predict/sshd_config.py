@@ -85,21 +85,30 @@ class SshdConfig:
             parts = _LINE.fullmatch(line.strip())
             if not parts or parts[1].startswith("#"):
                 continue
-            words = tuple(
-                double_quoted or single_quoted or bare
-                for double_quoted, single_quoted, comment, bare in _WORD.findall(parts[2])
-                if not comment
-            )
+            words = _words(parts[2])
             setting = Setting(path, parts[1], words, match)
             yield setting
             if setting.key == "match":
                 match = () if setting.value == "all" else words
             elif setting.key == "include" and depth < _MAX_DEPTH:
-                for word in words:
-                    pattern = word if word.startswith("/") else f"/etc/ssh/{word}"
-                    for file in self._machine.glob(pattern):
-                        if file not in self._seen:
-                            yield from self._read(file, match, depth + 1)
+                yield from self._read_included(words, match, depth + 1)
+
+    def _read_included(
+        self, words: Iterable[str], match: tuple[str, ...], depth: int
+    ) -> Iterator[Setting]:
+        for word in words:
+            pattern = word if word.startswith("/") else f"/etc/ssh/{word}"
+            for file in self._machine.glob(pattern):
+                if file not in self._seen:
+                    yield from self._read(file, match, depth)
+
+
+def _words(arguments: str) -> tuple[str, ...]:
+    return tuple(
+        double_quoted or single_quoted or bare
+        for double_quoted, single_quoted, comment, bare in _WORD.findall(arguments)
+        if not comment
+    )
 
 
 def matches(names: Iterable[str], patterns: Iterable[str]) -> bool:

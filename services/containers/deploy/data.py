@@ -138,9 +138,7 @@ class Data:
         For example, host1 and host2 each have a pgdata that no deployment has used. Both are
         returned, because gear cannot tell which is current.
         """
-        holders = [
-            machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
-        ]
+        holders = self._holders(volume)
         recorded = [
             machine_id
             for machine_id in holders
@@ -151,16 +149,9 @@ class Data:
         not_outdated = [
             machine_id for machine_id in holders if (machine_id, volume) not in self.record.copies
         ]
-        placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
-        running = [
-            machine_id
-            for machine_id in holders
-            if any(user.is_running for user in self._users(machine_id, volume))
-        ]
+        running = [machine_id for machine_id in holders if self._is_in_use(machine_id, volume)]
         installed = [
-            machine_id
-            for machine_id in not_outdated
-            if any((machine_id, user.name) in placed for user in self._users(machine_id, volume))
+            machine_id for machine_id in not_outdated if self._is_deployed_on(machine_id, volume)
         ]
         accepts_copy = Override.USE_OUTDATED in self.overrides
         return running or installed or not_outdated or (holders if accepts_copy else [])
@@ -176,47 +167,51 @@ class Data:
         the current one. If the group is not placed, this raises Conflict. If its members are on
         both hosts already, the group is *split*: each host keeps its members and its own pgdata.
         """
-        groups = []
         claimed: set[tuple[str, str]] = set()
-        for members, _, reason in self._tied():
-            volumes = {name for member in members for name in self.volumes_of(member)}
-            current_hosts = {
-                name: self.hosts_with(name) for name in sorted(volumes) if self.is_written(name)
-            }
-            ids = [member.id for member in members]
-            is_placed = any(member.on or member.id in moves for member in members)
-            ambiguous = {
-                name: machine_ids
-                for name, machine_ids in current_hosts.items()
-                if len(machine_ids) > 1
-            }
-            if ambiguous and not is_placed:
-                name, machine_ids = next(iter(ambiguous.items()))
-                raise Conflict(
-                    f"{self._labels(machine_ids)} each have a volume {name}, and gear cannot tell"
-                    " which is current",
-                    f"choose one with --move {ids[0]}=HOST, or remove the others",
-                )
-            candidates = [
-                machine_id
-                for machine_ids in current_hosts.values()
-                for machine_id in machine_ids
-                if machine_id in sites
-            ]
-            if not is_placed:
-                # A directory cannot be copied, so its host comes before the hosts of volumes.
-                candidates = self._directory_host(members, sites, claimed) + candidates
-            member_hosts = {moves.get(member.id, member.on) for member in members} - {""}
-            is_split = bool(ambiguous) and len(member_hosts) > 1
-            groups.append(Group(ids, reason, candidates[0] if candidates else "", is_split))
-        return groups
+        return [self._located(tied, sites, moves, claimed) for tied in self._tied()]
+
+    def _located(
+        self,
+        tied: _TiedGroup,
+        sites: Collection[str],
+        moves: Mapping[str, str],
+        claimed: set[tuple[str, str]],
+    ) -> Group:
+        members = tied.members
+        current_hosts = self._hosts_by_volume(members)
+        ids = [member.id for member in members]
+        is_placed = any(member.on or member.id in moves for member in members)
+        ambiguous = {
+            name: machine_ids for name, machine_ids in current_hosts.items() if len(machine_ids) > 1
+        }
+        if ambiguous and not is_placed:
+            name, machine_ids = next(iter(ambiguous.items()))
+            raise Conflict(
+                f"{self._labels(machine_ids)} each have a volume {name}, and gear cannot tell"
+                " which is current",
+                f"choose one with --move {ids[0]}=HOST, or remove the others",
+            )
+        candidates = [
+            machine_id
+            for machine_ids in current_hosts.values()
+            for machine_id in machine_ids
+            if machine_id in sites
+        ]
+        if not is_placed:
+            # A directory cannot be copied, so its host comes before the hosts of volumes.
+            candidates = self._directory_host(members, sites, claimed) + candidates
+        member_hosts = {moves.get(member.id, member.on) for member in members} - {""}
+        is_split = bool(ambiguous) and len(member_hosts) > 1
+        return Group(ids, tied.reason, candidates[0] if candidates else "", is_split)
+
+    def _hosts_by_volume(self, members: Sequence[Instance]) -> dict[str, list[str]]:
+        volumes = {name for member in members for name in self.volumes_of(member)}
+        return {name: self.hosts_with(name) for name in sorted(volumes) if self.is_written(name)}
 
     def transfers(self, instance: Instance) -> list[Transfer]:
         """Return the volumes that must be copied to an instance's host. Raises Conflict."""
         target = self.machines[instance.on]
         transfers: list[Transfer] = []
-        # The instance's previous host, as a list that is empty for a new instance.
-        was_on = [other.on for other in self.record.deployed.instances if other.id == instance.id]
         for volume in self.volumes_of(instance):
             current_hosts = self.hosts_with(volume)
             if volume in self.wanted.external_volumes and not current_hosts:
@@ -224,48 +219,58 @@ class Data:
                 raise Conflict(message, "create it", command=f"sudo podman volume create {volume}")
             settings = self.wanted.components[instance.component].template.settings
             if settings.options_of_volume(volume):
-                # A volume with driver options is a mount, such as of NFS, and is never copied.
-                is_elsewhere = current_hosts and target.id not in current_hosts
-                if is_elsewhere and volume not in target.volumes:
-                    raise Conflict(
-                        f"cannot move {instance.id}: its volume {volume} is a mount of"
-                        " other storage",
-                        f"if {target.host} reaches that storage, create the volume there"
-                        " with the same options",
-                    )
-                continue
-            if not self.is_written(volume):
-                # A volume that is only read is copied from the instance's previous host, unless the
-                # new host has a volume of that name already.
-                sources = [
-                    machine_id
-                    for machine_id in was_on
-                    if machine_id in current_hosts and volume not in target.volumes
-                ]
+                self._check_other_storage(instance, volume, current_hosts)
+            elif self.is_written(volume):
+                transfers += self._data_transfers(instance, volume, current_hosts)
+            elif volume not in target.volumes:
+                # A volume that is only read is copied from the instance's previous host.
                 transfers += (
                     Transfer(volume, self.machines[machine_id], is_written=False)
-                    for machine_id in sources
+                    for machine_id in self._previous_host(instance, among=current_hosts)
                 )
-                continue
-            if len(current_hosts) > 1:
-                # Several hosts have such a volume. The instance keeps the one that it has used.
-                used_before = [machine_id for machine_id in was_on if machine_id in current_hosts]
-                current_hosts = used_before or current_hosts
-            if not current_hosts and volume in target.volumes:
-                # Only an outdated copy is left, and the instance would start on it. `enforce`
-                # refuses that, unless the user has passed `--use-outdated`.
-                facts = Facts(
-                    container=instance.id,
-                    place=f"{volume} on {target.host}",
-                    earlier_place="a volume that no host has any more",
-                    is_left_behind=True,
-                    remedy=f"to start empty, run `sudo podman volume rm {volume}` there",
-                )
-                data_rules.enforce(facts, self.overrides)
-            if current_hosts and target.id not in current_hosts:
-                self._check_transfer(instance, volume, self.machines[current_hosts[0]])
-                transfers.append(Transfer(volume, self.machines[current_hosts[0]]))
         return transfers
+
+    def _previous_host(self, instance: Instance, among: Collection[str]) -> list[str]:
+        """Return the instance's host in the last deployment, as a list that may be empty."""
+        deployed = self.record.deployed.instances
+        return [other.on for other in deployed if other.id == instance.id and other.on in among]
+
+    def _check_other_storage(
+        self, instance: Instance, volume: str, current_hosts: list[str]
+    ) -> None:
+        """Refuse to copy a volume with driver options, which is a mount, such as of NFS."""
+        target = self.machines[instance.on]
+        is_elsewhere = current_hosts and target.id not in current_hosts
+        if is_elsewhere and volume not in target.volumes:
+            raise Conflict(
+                f"cannot move {instance.id}: its volume {volume} is a mount of other storage",
+                f"if {target.host} reaches that storage, create the volume there"
+                " with the same options",
+            )
+
+    def _data_transfers(
+        self, instance: Instance, volume: str, current_hosts: list[str]
+    ) -> Iterator[Transfer]:
+        """Yield the transfer of a written volume, if its current data is on another host."""
+        target = self.machines[instance.on]
+        if len(current_hosts) > 1:
+            # Several hosts have such a volume. The instance keeps the one that it has used.
+            current_hosts = self._previous_host(instance, among=current_hosts) or current_hosts
+        if not current_hosts and volume in target.volumes:
+            # Only an outdated copy is left, and the instance would start on it. `enforce`
+            # refuses that, unless the user has passed `--use-outdated`.
+            facts = Facts(
+                container=instance.id,
+                place=f"{volume} on {target.host}",
+                earlier_place="a volume that no host has any more",
+                is_left_behind=True,
+                remedy=f"to start empty, run `sudo podman volume rm {volume}` there",
+            )
+            data_rules.enforce(facts, self.overrides)
+        if current_hosts and target.id not in current_hosts:
+            source = self.machines[current_hosts[0]]
+            self._check_transfer(instance, volume, source)
+            yield Transfer(volume, source)
 
     def renamed_volumes(self) -> Iterator[Facts]:
         """Yield the facts about each container that seems to lose its data by being renamed.
@@ -279,33 +284,36 @@ class Data:
         """
         staying = {instance.id for instance in self.wanted.instances}
         kept = {name for instance in self.wanted.instances for name in self.volumes_of(instance)}
-        deployed = self.record.deployed
-        for instance in self.wanted.instances:
-            if any(other.id == instance.id for other in deployed.instances):
-                continue
-            template = self.wanted.components[instance.component].template
-            mounts = {mount.path: mount for mount in self._mounts(instance)}
-            for old in self._installed():
-                if old.name in staying:
-                    continue
-                is_same_program = repository_of(old.image) == repository_of(template.image)
-                for mount in old.mounts:
-                    new = mounts.get(mount.path)
-                    if not new and is_same_program and mount.path in old.image_volumes:
-                        # The new image will probably declare this volume too.
-                        new = Volume(mount.path, volume_name(instance.id, mount.path))
-                    is_new_empty = new and not new.is_host_path and not self.hosts_with(new.source)
-                    is_old_dropped = mount.source not in kept and not mount.read_only
-                    if is_new_empty and is_old_dropped and self.hosts_with(mount.source):
-                        kept_mount = f"{mount.source}:{mount.path}"
-                        hosts = self._labels(self.hosts_with(mount.source))
-                        yield Facts(
-                            container=instance.id,
-                            place=f"its new {mount.path}",
-                            contents=Contents(),
-                            earlier_place=f"{old.name}'s volume {mount.source} on {hosts}",
-                            remedy=f'give {instance.component} the volume "{kept_mount}"',
-                        )
+        known = {instance.id for instance in self.record.deployed.instances}
+        new_instances = [instance for instance in self.wanted.instances if instance.id not in known]
+        leaving = [old for old in self._installed() if old.name not in staying]
+        for instance in new_instances:
+            for old in leaving:
+                yield from self._lost_by_renaming(old, instance, kept)
+
+    def _lost_by_renaming(
+        self, old: Container, instance: Instance, kept: Collection[str]
+    ) -> Iterator[Facts]:
+        template = self.wanted.components[instance.component].template
+        mounts = {mount.path: mount for mount in self._mounts(instance)}
+        is_same_program = repository_of(old.image) == repository_of(template.image)
+        for mount in old.mounts:
+            new = mounts.get(mount.path)
+            if not new and is_same_program and mount.path in old.image_volumes:
+                # The new image will probably declare this volume too.
+                new = Volume(mount.path, volume_name(instance.id, mount.path))
+            is_new_empty = new and not new.is_host_path and not self.hosts_with(new.source)
+            is_old_dropped = mount.source not in kept and not mount.read_only
+            if is_new_empty and is_old_dropped and self.hosts_with(mount.source):
+                kept_mount = f"{mount.source}:{mount.path}"
+                hosts = self._labels(self.hosts_with(mount.source))
+                yield Facts(
+                    container=instance.id,
+                    place=f"its new {mount.path}",
+                    contents=Contents(),
+                    earlier_place=f"{old.name}'s volume {mount.source} on {hosts}",
+                    remedy=f'give {instance.component} the volume "{kept_mount}"',
+                )
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning for each volume that is ambiguous, outdated, newly empty or gone."""
@@ -333,23 +341,9 @@ class Data:
                 current_hosts.add((machine_id, mount.source))
             else:
                 names.add(mount.source)
-        only_read = {
-            mount.source
-            for instance in self.wanted.instances
-            for mount in self._mounts(instance)
-            if not self.is_written(mount.source)
-        }
-        for name in names - only_read:
-            holders = self.hosts_with(name)
-            used = [machine_id for machine_id in holders if self._users(machine_id, name)]
-            chosen = [
-                instance.on
-                for instance in self.wanted.instances
-                if instance.on in holders and name in self.volumes_of(instance)
-            ]
+        for name in names - self._only_read():
             current_hosts -= {(machine_id, name) for machine_id in self.machines}
-            listed = holders if len(holders) == 1 else {*used, *chosen}
-            current_hosts |= {(machine_id, name) for machine_id in listed}
+            current_hosts |= {(machine_id, name) for machine_id in self._hosts_to_record(name)}
         current_hosts = {
             (machine_id, source)
             for machine_id, source in current_hosts
@@ -359,6 +353,26 @@ class Data:
         return replace(
             self.record, current_hosts=frozenset(current_hosts), copies=frozenset(copies)
         )
+
+    def _only_read(self) -> set[str]:
+        return {
+            mount.source
+            for instance in self.wanted.instances
+            for mount in self._mounts(instance)
+            if not self.is_written(mount.source)
+        }
+
+    def _hosts_to_record(self, volume: str) -> Collection[str]:
+        holders = self.hosts_with(volume)
+        if len(holders) == 1:
+            return holders
+        used = [machine_id for machine_id in holders if self._users(machine_id, volume)]
+        chosen = [
+            instance.on
+            for instance in self.wanted.instances
+            if instance.on in holders and volume in self.volumes_of(instance)
+        ]
+        return {*used, *chosen}
 
     def _written_mounts(self) -> Iterator[tuple[str, Volume]]:
         """Yield the writable mounts of the deployment's containers, each with its machine."""
@@ -376,9 +390,7 @@ class Data:
 
     def _volume_warnings(self, volume: str, machine: SurveyedHost) -> Iterator[str]:
         current_hosts = self.hosts_with(volume)
-        holders = [
-            machine_id for machine_id, other in self.machines.items() if volume in other.volumes
-        ]
+        holders = self._holders(volume)
         was_deployed = self.record.current or self.record.origin
         if len(current_hosts) > 1:
             yield f"{self._labels(current_hosts)} each have a volume {volume}, with different data"
@@ -407,7 +419,7 @@ class Data:
                         f" used by {mount.container}, which is not in the deployment",
                         f"delete {mount.container} first",
                     )
-        is_in_use = any(user.is_running for user in self._users(target.id, volume))
+        is_in_use = self._is_in_use(target.id, volume)
         may_overwrite = (target.id, volume) in self.record.copies and not is_in_use
         if volume in target.volumes and not may_overwrite:
             raise Conflict(
@@ -430,15 +442,8 @@ class Data:
         The list has one machine ID, or is empty. The pair (machine ID, directory) is added to
         `claimed`, so that no other group is sent to the same data.
         """
-        used = {
-            (instance.on, mount.source)
-            for instance in self.wanted.instances
-            for mount in self._mounts(instance)
-        }
         known = {instance.id for instance in self.record.deployed.instances}
-        written = {*self.record.current_hosts}
-        written |= {(machine_id, mount.source) for machine_id, mount in self._written_mounts()}
-        unused = sorted(written - used - claimed)
+        unused = sorted(self._unused_data() - claimed)
         new_members = (instance for instance in members if instance.id not in known)
         for instance in new_members:
             for mount in self._mounts(instance):
@@ -455,18 +460,22 @@ class Data:
                 return [usable[0]]
         return []
 
+    def _unused_data(self) -> set[tuple[str, str]]:
+        """Return the written pairs (machine ID, source) that no wanted instance mounts."""
+        used = {
+            (instance.on, mount.source)
+            for instance in self.wanted.instances
+            for mount in self._mounts(instance)
+        }
+        written = {*self.record.current_hosts}
+        written |= {(machine_id, mount.source) for machine_id, mount in self._written_mounts()}
+        return written - used
+
     def _tied(self) -> list[_TiedGroup]:
         """Return the instances in groups, each with the reason why it stays together."""
         groups: list[_TiedGroup] = []
         for instance in self.wanted.instances:
-            networks = self.wanted.components[instance.component].template.settings.networks
-            ties = ["the project"] if self.wanted.is_project else []
-            ties += (
-                f"the volume {volume}"
-                for volume in self.volumes_of(instance)
-                if self.is_written(volume)
-            )
-            ties += (f"the network {network.name}" for network in networks)
+            ties = self._ties_of(instance)
             # The instance merges all groups with which it shares something.
             joined = [group for group in groups if group.ties.intersection(ties)]
             joined_ties = {tie for group in joined for tie in group.ties}
@@ -475,6 +484,17 @@ class Data:
             groups = [group for group in groups if group not in joined]
             groups.append(_TiedGroup([*members, instance], joined_ties.union(ties), reason))
         return groups
+
+    def _ties_of(self, instance: Instance) -> list[str]:
+        networks = self.wanted.components[instance.component].template.settings.networks
+        ties = ["the project"] if self.wanted.is_project else []
+        ties += (
+            f"the volume {volume}"
+            for volume in self.volumes_of(instance)
+            if self.is_written(volume)
+        )
+        ties += (f"the network {network.name}" for network in networks)
+        return ties
 
     def _mounts(self, instance: Instance) -> Sequence[Volume]:
         return replace(self.wanted.components[instance.component].template, name=instance.id).mounts
@@ -494,6 +514,20 @@ class Data:
             for name, installed in containers
             if volume in installed.container.named_volumes
         ]
+
+    def _holders(self, volume: str) -> list[str]:
+        """Return the machines that have a volume of this name, current or not."""
+        return [
+            machine_id for machine_id, machine in self.machines.items() if volume in machine.volumes
+        ]
+
+    def _is_in_use(self, machine_id: str, volume: str) -> bool:
+        return any(user.is_running for user in self._users(machine_id, volume))
+
+    def _is_deployed_on(self, machine_id: str, volume: str) -> bool:
+        """Return whether an instance that the record places on a machine mounts a volume there."""
+        placed = {(instance.on, instance.id) for instance in self.record.deployed.instances}
+        return any((machine_id, user.name) in placed for user in self._users(machine_id, volume))
 
     def _labels(self, machine_ids: Sequence[str]) -> str:
         return " and ".join(str(self.machines[machine_id].host) for machine_id in machine_ids)

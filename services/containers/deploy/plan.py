@@ -243,50 +243,74 @@ def steps(
     for component_name in wanted.start_order():
         for instance in wanted.instances_of(component_name):
             machine = machines[instance.on]
-            component = wanted.components[component_name]
             if instance.id in machine.names and (instance.on, instance.id) not in owned:
                 raise Conflict(
                     f"{machine.host} has a container {instance.id} that is not in the deployment",
                     "delete it, or set an IdPrefix in the file",
                 )
-            container, variables = definition(wanted, instance, network.locate)
-            container = replace(container, image_id=image_ids[instance.id])
-            if not component.is_job:
-                container = replace(container, after=_started_before(wanted, instance))
-            dependencies = frozenset(
-                (*(rule.to for rule in component.links), *component.depends_on)
-            )
-            # This action is provisional. `_compared` and the loop at the end may change it.
-            step = Step(
-                Action.KEEP if component.is_job else Action.CREATE,
-                machine,
-                container,
-                variables,
-                component_name,
-                dependencies,
-                transfers=transfers[instance.id],
-                is_job=component.is_job,
-                create_paths=_paths_to_create(wanted, container),
-            )
-            candidates = [
-                machines[machine_id]
-                for machine_id, name in owned
-                if name == instance.id and not component.is_job
-            ]
-            current_host = _current_host(step, candidates, record)
+            step = _provisional_step(wanted, instance, machine, network, image_ids[instance.id])
+            step = replace(step, transfers=transfers[instance.id])
+            current_host = _current_host(step, _hosts_with(step, owned, machines), record)
             step = _compared(step, current_host, network, (links or {}).get(instance.id))
             if component_name in recreated and step.installed:
                 step = replace(step, action=Action.UPDATE, reasons=[*step.reasons, _RECREATED])
-            # A Compose service whose profile is not active is left as it is, unless it moves.
-            if component_name in wanted.inactive and step.installed and not step.source:
-                step = replace(
-                    step, action=Action.KEEP, container=step.installed.container, reasons=()
-                )
-            elif component_name in wanted.inactive and step.is_job and record.current:
-                image_id = record.current.image_ids.get(instance.id, container.image_id)
-                step = replace(step, container=replace(container, image_id=image_id))
+            if component_name in wanted.inactive:
+                step = _left_as_it_is(step, record)
             planned.append(_with_renamed_peers(step, planned))
-    # Whether a job runs, or a container restarts, depends on the other steps.
+    _mark_runs_and_restarts(planned, wanted, record, runs_jobs=runs_jobs)
+    staying = {(step.machine.id, step.name) for step in planned if not step.is_job}
+    return planned + [
+        Step(Action.DELETE, machines[machine_id], machines[machine_id].containers[name].container)
+        for machine_id, name in owned
+        if (machine_id, name) not in staying
+    ]
+
+
+def _provisional_step(
+    wanted: Description, instance: Instance, machine: SurveyedHost, network: Network, image_id: str
+) -> Step:
+    """Return the step for an instance as if it were new: CREATE, or KEEP for a job."""
+    component = wanted.components[instance.component]
+    container, variables = definition(wanted, instance, network.locate)
+    container = replace(container, image_id=image_id)
+    if not component.is_job:
+        container = replace(container, after=_started_before(wanted, instance))
+    dependencies = frozenset((*(rule.to for rule in component.links), *component.depends_on))
+    return Step(
+        Action.KEEP if component.is_job else Action.CREATE,
+        machine,
+        container,
+        variables,
+        instance.component,
+        dependencies,
+        is_job=component.is_job,
+        create_paths=_paths_to_create(wanted, container),
+    )
+
+
+def _hosts_with(
+    step: Step, owned: Sequence[tuple[str, str]], machines: Mapping[str, SurveyedHost]
+) -> list[SurveyedHost]:
+    """Return the machines on which the deployment has installed a step's container."""
+    if step.is_job:
+        return []
+    return [machines[machine_id] for machine_id, name in owned if name == step.name]
+
+
+def _left_as_it_is(step: Step, record: Record) -> Step:
+    """Return the step for a Compose service whose profile is not active. It may still move."""
+    if step.installed and not step.source:
+        return replace(step, action=Action.KEEP, container=step.installed.container, reasons=())
+    if step.is_job and record.current:
+        image_id = record.current.image_ids.get(step.name, step.container.image_id)
+        return replace(step, container=replace(step.container, image_id=image_id))
+    return step
+
+
+def _mark_runs_and_restarts(
+    planned: list[Step], wanted: Description, record: Record, *, runs_jobs: bool
+) -> None:
+    """Set the actions RUN and RESTART, which depend on the other steps."""
     has_new_version = any(step.is_new_version for step in planned)
     for index, step in enumerate(planned):
         if step.component in wanted.inactive:
@@ -295,12 +319,6 @@ def steps(
             planned[index] = replace(step, action=Action.RUN)
         elif _must_restart(step, wanted.components[step.component].restarts_with, planned[:index]):
             planned[index] = replace(step, action=Action.RESTART)
-    staying = {(step.machine.id, step.name) for step in planned if not step.is_job}
-    return planned + [
-        Step(Action.DELETE, machines[machine_id], machines[machine_id].containers[name].container)
-        for machine_id, name in owned
-        if (machine_id, name) not in staying
-    ]
 
 
 def _paths_to_create(wanted: Description, container: Container) -> list[str]:
@@ -365,12 +383,7 @@ def ambiguous_names(planned: Sequence[Step], machine: SurveyedHost) -> Iterator[
     For example, a proxy is in the networks of the projects shop and blog, and both have a service
     web. In the proxy, the name web then resolves to the containers of both.
     """
-    own = [
-        NetworkMember(step.name, network.name, network.aliases)
-        for step in planned
-        if step.machine is machine and step.action is not Action.DELETE and not step.is_job
-        for network in step.container.settings.networks
-    ]
+    own = _planned_members(planned, machine)
     foreign = [member for member in machine.members if member.container not in machine.containers]
     members: dict[str, set[str]] = {}
     for member in (*own, *foreign):
@@ -385,6 +398,15 @@ def ambiguous_names(planned: Sequence[Step], machine: SurveyedHost) -> Iterator[
                     f"in {min(clients)}, the name {min(names)} leads to both {ours.container} and"
                     f" {other.container}; use these full names, or rename one of the services"
                 )
+
+
+def _planned_members(planned: Sequence[Step], machine: SurveyedHost) -> list[NetworkMember]:
+    return [
+        NetworkMember(step.name, network.name, network.aliases)
+        for step in planned
+        if step.machine is machine and step.action is not Action.DELETE and not step.is_job
+        for network in step.container.settings.networks
+    ]
 
 
 def check_moves(planned: Sequence[Step], requested: Collection[str]) -> Iterator[str]:
@@ -419,16 +441,18 @@ def lost_variables(planned: Sequence[Step], record: Record) -> Iterator[str]:
     for instance in record.deployed.instances:
         machine = machines.get(instance.on)
         old = machine.containers.get(instance.id) if machine else None
-        if old:
-            _, deployed_variables = _definition_of(record, instance.id)
-            added = old.variables.keys() - deployed_variables.keys()
-            for step in created:
-                is_related = step.component == instance.component or instance.id not in staying
-                if is_related and (names := sorted(added - step.variables.keys())):
-                    yield (
-                        f"{step.name} lacks {', '.join(names)}, which `gear set-env` gave to"
-                        f" {instance.id}; to share variables, list a file in EnvironmentFiles"
-                    )
+        if not old:
+            continue
+        _, deployed_variables = _definition_of(record, instance.id)
+        added = old.variables.keys() - deployed_variables.keys()
+        for step in created:
+            is_related = step.component == instance.component or instance.id not in staying
+            missing = sorted(added - step.variables.keys())
+            if is_related and missing:
+                yield (
+                    f"{step.name} lacks {', '.join(missing)}, which `gear set-env` gave to"
+                    f" {instance.id}; to share variables, list a file in EnvironmentFiles"
+                )
 
 
 def _definition_of(record: Record, name: str) -> tuple[Container | None, Variables]:
@@ -482,10 +506,26 @@ def _compared(
         return step
     installed = current_host.containers[step.name]
     old = installed.container
-    running = installed.running
     step = _with_additions(step, current_host, network)
     if links is not None:
         step = replace(step, container=replace(step.container, links=links))
+    reasons = _differences(installed, step)
+    relinked = set(old.links) != set(step.container.links)
+    if current_host is not step.machine:
+        return replace(step, action=Action.MOVE, source=current_host, reasons=reasons)
+    if reasons:
+        if relinked:
+            reasons = [*reasons, "links"]
+        return replace(step, action=Action.UPDATE, reasons=reasons)
+    is_up = installed.running and old.started
+    if not is_up and not old.has_finished:
+        return replace(step, action=Action.START)
+    return replace(step, action=Action.RELINK if relinked else Action.KEEP)
+
+
+def _differences(installed: Installed, step: Step) -> list[str]:
+    """Return the reasons to replace an installed container. Links are not compared."""
+    old = installed.container
     new = step.container
     # The host chooses the backend ports of socket activation, so they are no difference.
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
@@ -494,14 +534,11 @@ def _compared(
     if old.has_finished:
         old = replace(old, after=new.after)
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
-    if old.image != new.image or old.image_id != new.image_id:
-        if old.image != new.image:
-            before = old.image
-            after = new.image
-        else:  # The tag has moved. `after` is empty if the new image has yet to be pulled.
-            before = old.image_id[:12]
-            after = new.image_id[:12]
-        reasons.insert(0, f"image {before} -> {after or new.image}")
+    if old.image != new.image:
+        reasons.insert(0, f"image {old.image} -> {new.image}")
+    elif old.image_id != new.image_id:
+        # The tag has moved. The new ID is empty if the image has yet to be pulled.
+        reasons.insert(0, f"image {old.image_id[:12]} -> {new.image_id[:12] or new.image}")
     reasons += settings.differences(old.settings, new.settings)
     # An older gear left a container's addresses to podman. One update makes them stable.
     if old.settings.networks and not old.has_stable_address:
@@ -509,18 +546,9 @@ def _compared(
     if installed.variables != step.variables:
         reasons.append("variables")
     # The host reports further reasons for a restart, such as an unfinished change.
-    reasons += (reason for reason in installed.pending if running and reason not in reasons)
-    relinked = set(old.links) != set(new.links)
-    if current_host is not step.machine:
-        return replace(step, action=Action.MOVE, source=current_host, reasons=reasons)
-    if reasons:
-        if relinked:
-            reasons = [*reasons, "links"]
-        return replace(step, action=Action.UPDATE, reasons=reasons)
-    is_up = running and old.started
-    if not is_up and not old.has_finished:
-        return replace(step, action=Action.START)
-    return replace(step, action=Action.RELINK if relinked else Action.KEEP)
+    if installed.running:
+        reasons += (reason for reason in installed.pending if reason not in reasons)
+    return reasons
 
 
 def _with_additions(step: Step, current_host: SurveyedHost, network: Network) -> Step:

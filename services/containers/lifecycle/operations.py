@@ -18,7 +18,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from importlib import import_module
 from itertools import filterfalse
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from services.containers import units
@@ -298,10 +298,7 @@ def start(
             new = data.follow_links(old, new, progress, overrides)
         data.require_disks(new, overrides)
         if new.named_volumes and not is_running:
-            existing = inventory.all_volumes()
-            removed = guards.removed_volumes(before, new, existing)
-            for warning in (*removed, *guards.outdated_volumes(new, existing)):
-                progress(f"warning: {warning}")
+            _warn_of_volumes(before, new, progress)
         if not old.started and not local_images.find_image(new.image_id):
             raise NotFound(f"the image of {name}, {new.image}, is gone", f"install {name} again")
         if Override.ALLOW_SHARED in overrides or not is_running:
@@ -329,6 +326,13 @@ def start(
         )
         started = change.apply()
         return Result(new, changed=started or old != new, started=started)
+
+
+def _warn_of_volumes(before: Record, new: Container, progress: Progress) -> None:
+    existing = inventory.all_volumes()
+    removed = guards.removed_volumes(before, new, existing)
+    for warning in (*removed, *guards.outdated_volumes(new, existing)):
+        progress(f"warning: {warning}")
 
 
 def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
@@ -414,27 +418,43 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
             if existed:
                 with guards.stopping(record.container, progress) if record else nullcontext():
                     inventory.remove(name, files)
-                for module, function in DELETE_HOOKS:
-                    getattr(import_module(module), function)(name)
-                if path.exists():
-                    path.unlink()
-                    sync_directory(path.parent)
+                _forget(name, path)
         if record:
-            in_use = {other.environment_id for other in others}
-            if record.container.environment_id == name and name not in in_use:
-                paths.real(store.environment_path(name)).unlink(missing_ok=True)
+            _delete_own_variables(record.container, others)
         if volumes and record:
             for volume in sorted(filterfalse(volume_owner, record.container.named_volumes)):
                 progress(f"The named volume {volume} stays")
-        if volumes and (own := set(inventory.volumes_by_owner().get(name, ()))):
-            for other in others:
-                for volume in sorted(own & other.named_volumes):
-                    progress(f"warning: the volume {volume} stays, because {other.name} uses it")
-                    own.remove(volume)
-            if own:
-                holds.update(progress, without=own)
-                podman.run("volume", "rm", *sorted(own))
+        if volumes:
+            _delete_own_volumes(name, others, progress)
         return existed
+
+
+def _forget(name: str, record_file: Path) -> None:
+    """Call the `DELETE_HOOKS`, and remove the container's record."""
+    for module, function in DELETE_HOOKS:
+        getattr(import_module(module), function)(name)
+    if record_file.exists():
+        record_file.unlink()
+        sync_directory(record_file.parent)
+
+
+def _delete_own_variables(container: Container, others: Sequence[Container]) -> None:
+    in_use = {other.environment_id for other in others}
+    if container.environment_id == container.name and container.name not in in_use:
+        paths.real(store.environment_path(container.name)).unlink(missing_ok=True)
+
+
+def _delete_own_volumes(name: str, others: Sequence[Container], progress: Progress) -> None:
+    own = set(inventory.volumes_by_owner().get(name, ()))
+    if not own:
+        return
+    for other in others:
+        for volume in sorted(own & other.named_volumes):
+            progress(f"warning: the volume {volume} stays, because {other.name} uses it")
+            own.remove(volume)
+    if own:
+        holds.update(progress, without=own)
+        podman.run("volume", "rm", *sorted(own))
 
 
 @contextmanager
@@ -461,10 +481,7 @@ def _install(
         inventory.remove_leftovers([name])
     others = _others(name)
     new = _admitted(before, request, image, others)
-    stored = store.find_variables(new.environment_id)
-    if variables is None and stored is None and new.environment_id != new.name:
-        raise environments.unknown(new.environment_id)
-    stored = stored or {}
+    stored = _stored_variables(new, required=variables is None)
     variables = stored if variables is None else variables
     existing = inventory.all_volumes() if new.named_volumes or (old and old.named_volumes) else []
     warnings = [*guards.check_variables(new, stored, variables, others)]
@@ -475,13 +492,10 @@ def _install(
         warnings += guards.image_left_by_rollback(before, new)
     for warning in warnings:
         progress(f"warning: {warning}")
-    # New addresses alone are no new version.
-    old_definition = definition(replace(old, attachments=new.attachments)) if old else None
-    is_same_definition = old_definition == definition(new)
-    is_new_version = not is_same_definition or variables != stored
-    # A new version makes the old one the record's previous version, with its variables.
+    is_new_version = not _is_same_definition(old, new) or variables != stored
     record = before._replace(container=new) if before else Record(new)
     if old and is_new_version:
+        # The old version becomes the record's previous one, with its variables.
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
     # Suppose that a deployment has replaced version 2 with version 3, and is now undone. The lines
@@ -511,9 +525,28 @@ def _install(
             timeout=request.timeout,
         ).apply()
     inventory.remove_leftovers([canary_name(name)])
-    if request.history and record.previous and local_images.find_image(record.previous.image_id):
-        local_images.pin(record.previous.image_id)
+    if request.history:
+        _pin_previous_image(record)
     return Result(new, changed=started or record != before, started=started)
+
+
+def _stored_variables(container: Container, *, required: bool) -> Variables:
+    """Return a container's stored variables. Its own set may be missing even if `required`."""
+    stored = store.find_variables(container.environment_id)
+    if required and stored is None and container.environment_id != container.name:
+        raise environments.unknown(container.environment_id)
+    return stored or {}
+
+
+def _is_same_definition(old: Container | None, new: Container) -> bool:
+    """Compare the definitions of two versions. New addresses alone are no difference."""
+    old_definition = definition(replace(old, attachments=new.attachments)) if old else None
+    return old_definition == definition(new)
+
+
+def _pin_previous_image(record: Record) -> None:
+    if record.previous and local_images.find_image(record.previous.image_id):
+        local_images.pin(record.previous.image_id)
 
 
 def _admitted(
@@ -645,24 +678,33 @@ def _completed(
         has_controllers=bool(process.memory or process.cpus) and _has_controllers(),
         runtime_directories=storage.runtime_directories(wanted),
         shared_sources=old.shared_sources if old else (),
-        peer_names=tuple(
-            (other.name, other.container_name)
-            for other in others
-            if other.container_name and other.name in wanted.peers
-        ),
+        peer_names=_peer_names(wanted, others),
         has_finished=wanted.has_finished and not wanted.started,
     )
     checked_volumes(new.mounts)
     new = replace(new, lacks_working_directory=_lacks_working_directory(new))
-    sources = [
-        volume.source for volume in new.volumes if new.isolate and volume.source.startswith("/")
-    ]
-    new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
+    new = replace(new, unmapped_sources=_unmapped_sources(new))
     # /etc/subuid and /etc/subgid list the IDs of the host's users, which `assign_uids` must avoid.
     subordinate = "".join(str(read(PurePosixPath(path))) for path in ("/etc/subuid", "/etc/subgid"))
     new = allocation.assign_uids(new, old, others, subordinate)
     new = allocation.assign_ports(new, old, others, network.port_probe(new))
     return addressing.attached(new, old, others)
+
+
+def _peer_names(container: Container, others: Sequence[Container]) -> tuple[tuple[str, str], ...]:
+    return tuple(
+        (other.name, other.container_name)
+        for other in others
+        if other.container_name and other.name in container.peers
+    )
+
+
+def _unmapped_sources(container: Container) -> tuple[str, ...]:
+    """Return the host's paths that an isolated container mounts, and that cannot be ID-mapped."""
+    if not container.isolate:
+        return ()
+    sources = [volume.source for volume in container.volumes if volume.source.startswith("/")]
+    return tuple(filterfalse(can_map_ids, sources))
 
 
 def _lacks_working_directory(container: Container) -> bool:
@@ -720,10 +762,19 @@ def check_host(
     for device in (mapping.partition(":")[0] for mapping in container.settings.devices):
         if not paths.real(PurePosixPath(device)).exists():
             raise Invalid(f"the device {device} does not exist on the host")
+    _check_slice(container)
+    _check_mount_sources(container, created)
+    _check_unit_files_are_ours(container)
+
+
+def _check_slice(container: Container) -> None:
     builtin = [PurePosixPath(file.path).stem for file in HOST_FILES["slices"]]
     if container.slice not in builtin and not has_unit(f"{container.slice}.slice"):
         hint = f"use {', '.join(builtin)}, or write {paths.UNITS}/{container.slice}.slice"
         raise Invalid(f"there is no slice {container.slice}", hint)
+
+
+def _check_mount_sources(container: Container, created: Collection[str]) -> None:
     for volume in container.volumes:
         place = container.place_of(volume.source)
         is_missing = volume.is_host_path and not paths.real(PurePosixPath(place)).exists()
@@ -735,6 +786,9 @@ def check_host(
             if storage.is_system_path(volume.source):
                 hint = "this system has no such path; remove the mount"
             raise Invalid(f"the volume {volume.source} does not exist on the host", hint)
+
+
+def _check_unit_files_are_ours(container: Container) -> None:
     own = [paths.UNITS / unit for unit in (container.service, *sockets.texts(container))]
     for path in (*own, paths.QUADLETS / f"{podman_name(container.name)}.container"):
         if (text := read(path)) is not None and syntax.owner_of(str(text)) != container.name:

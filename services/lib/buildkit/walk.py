@@ -1,4 +1,4 @@
-"""The files of a directory that the daemon asks for, in the order in which it expects them."""
+"""The files of a directory that the BuildKit daemon asks for, in the order that it expects."""
 
 from __future__ import annotations
 

@@ -93,12 +93,21 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
     for state in model.State:
         if state is not model.State.GONE:
             yield "machines", labels | {"state": state}, group.states.get(state, 0)
+    yield from _of_versions(group, labels)
+    yield from _of_alarms(group, labels)
+    yield from _of_rollout(group, labels)
+
+
+def _of_versions(group: groups.Group, labels: dict[str, str]) -> Iterator[_Reading]:
     versions: Counter[str] = Counter()
     for rank, (version, count) in enumerate(Counter(group.versions).most_common()):
         has_own_series = rank < _MAX_VERSIONS and model.is_version(version)
         versions[version if has_own_series else "other"] += count
     for version, count in versions.items():
         yield "machines_by_version", labels | {"version": version}, count
+
+
+def _of_alarms(group: groups.Group, labels: dict[str, str]) -> Iterator[_Reading]:
     for cause in model.AlarmCause:
         alarms = [alarm for alarm in group.alarms if alarm.cause is cause]
         yield "alarm_machines", labels | {"cause": cause}, sum(alarm.machines for alarm in alarms)
@@ -110,22 +119,27 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
                 "alias": late.alias,
             }
             yield "alarm_machine", labels | named, 1
-    if rollout := group.rollout:
-        labels = labels | {"version": rollout.version}
-        for phase in model.RolloutState:
-            yield "rollout_state", labels | {"state": phase}, rollout.state is phase
-        yield "rollout_percent", labels, rollout.percent
-        for result in ("granted", "succeeded", "failed", "rolled_back", "silent"):
-            yield "rollout_updates", labels | {"result": result}, getattr(rollout, result)
-        if rollout.progress.seconds_left is not None:
-            yield "rollout_seconds_left", labels, rollout.progress.seconds_left
-        yield "rollout_stalled", labels, rollout.stalled_at is not None
-        if rollout.moved_at is not None:
-            yield "rollout_last_progress_timestamp_seconds", labels, rollout.moved_at
-        if rollout.stalled_at is not None:
-            for machine in rollout.progress.machines:
-                named = {"machine": machine.id, "alias": machine.alias, "state": machine.state}
-                yield "rollout_stalled_machine", labels | named, 1
+
+
+def _of_rollout(group: groups.Group, labels: dict[str, str]) -> Iterator[_Reading]:
+    rollout = group.rollout
+    if not rollout:
+        return
+    labels = labels | {"version": rollout.version}
+    for phase in model.RolloutState:
+        yield "rollout_state", labels | {"state": phase}, rollout.state is phase
+    yield "rollout_percent", labels, rollout.percent
+    for result in ("granted", "succeeded", "failed", "rolled_back", "silent"):
+        yield "rollout_updates", labels | {"result": result}, getattr(rollout, result)
+    if rollout.progress.seconds_left is not None:
+        yield "rollout_seconds_left", labels, rollout.progress.seconds_left
+    yield "rollout_stalled", labels, rollout.stalled_at is not None
+    if rollout.moved_at is not None:
+        yield "rollout_last_progress_timestamp_seconds", labels, rollout.moved_at
+    if rollout.stalled_at is not None:
+        for machine in rollout.progress.machines:
+            named = {"machine": machine.id, "alias": machine.alias, "state": machine.state}
+            yield "rollout_stalled_machine", labels | named, 1
 
 
 async def _of_waiting(access: Access, conn: AsyncConnection) -> list[_Reading]:

@@ -1,6 +1,9 @@
-"""Choose the files of an export. They are read through TUF, so only what verifies is copied."""
+"""Choose the files of an export. They are read through TUF, so only what verifies is copied.
 
-from collections.abc import Iterator, Mapping, Sequence
+An `Offer` is a release as a channel lists it.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from release.assurance.qualification.evidence import RESULTS
@@ -72,25 +75,19 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     Raises:
         StrakeError: a channel does not exist, or the repository fails verification.
     """
-    since = selection.since
     source = source_catalog(session)
     named = sorted(set(selection.channels)) or session.channel_names()
     own_filter = Filter(
-        since, selection.without_kinds, without_architectures=selection.without_architectures
+        selection.since,
+        selection.without_kinds,
+        without_architectures=selection.without_architectures,
     )
     requested = {**others, **dict.fromkeys(named, own_filter)}
     filters = {name: requested[name] | recorded(source, name) for name in requested}
     exported_names = sorted(requested) if selection.channels else named
     channels = [session.channel(name) for name in exported_names]
     chosen = {channel.name: filters[channel.name].offers(channel.offers) for channel in channels}
-    named_offers = (offer for name in named for offer in chosen[name])
-    are_all_too_old = since is not None and all(offer.version < since for offer in named_offers)
-    if not named or are_all_too_old:
-        raise ExportError(
-            f"there is no release to export{f' since {since}' if since else ''}",
-            "list the releases",
-            command="./strake channels",
-        )
+    _require_release(named, chosen, selection.since)
     for name in named:
         if chosen[name] and not _has_architecture(chosen[name], filters[name]):
             raise ExportError(
@@ -118,17 +115,35 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
         targets.append(manifest)
         if offer in chosen[name]:
             targets += _release_files(session, name, offer, manifest, filters[name])
-            if not reproductions.copy_statements(offer.version, keep):
-                raise ExportError(
-                    f"{offer.version} has too many statements of rebuilders for an export",
-                    f"remove those of unknown keys from reproductions/{offer.version}",
-                )
-            list(RESULTS.fetch(offer.version, keep))  # `keep` adds each test result.
+            _keep_evidence(offer.version, keep)
     for name, kept in chosen.items():
         targets += _supplements(session, name, kept)
     roots = (n for n in range(session.root.version + 1) if f"metadata/{n}.root.json" in documents)
     releases = {name: tuple(offer.version for offer in offers) for name, offers in chosen.items()}
     return Contents(releases, filters, tuple(targets), documents, max(roots))
+
+
+def _require_release(
+    named: Sequence[str], chosen: Mapping[str, Sequence[Offer]], since: Version | None
+) -> None:
+    named_offers = (offer for name in named for offer in chosen[name])
+    are_all_too_old = since is not None and all(offer.version < since for offer in named_offers)
+    if not named or are_all_too_old:
+        raise ExportError(
+            f"there is no release to export{f' since {since}' if since else ''}",
+            "list the releases",
+            command="./strake channels",
+        )
+
+
+def _keep_evidence(version: Version, keep: Callable[[str, int], bytes | None]) -> None:
+    """Pass a release's statements of rebuilders and its test results to `keep`."""
+    if not reproductions.copy_statements(version, keep):
+        raise ExportError(
+            f"{version} has too many statements of rebuilders for an export",
+            f"remove those of unknown keys from reproductions/{version}",
+        )
+    list(RESULTS.fetch(version, keep))
 
 
 def source_catalog(session: Session) -> Catalog | None:
