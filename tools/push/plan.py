@@ -146,9 +146,7 @@ def _require_only_files(
         backends = (path for path in now if path.startswith(_CONSOLE) and path.endswith(".py"))
         console = graph.closure(map(module_of, backends))
     for path in changed:
-        extension = match[1] if (match := _EXTENSION.fullmatch(path)) else ""
-        if path.startswith(_CONSOLE) or path in console:
-            extension = "cockpit"
+        extension = _extension_of(path, console)
         if extension in known:
             if extension in loaded:
                 raise NeedsImage(f"{path} is a part of the extension {extension}")
@@ -156,6 +154,14 @@ def _require_only_files(
         is_build_input = path.endswith(("/BUILD", ".proto"))
         if is_build_input or not path.startswith(("services/", *sources.overlays)):
             raise NeedsImage(f"{path} has changed")
+
+
+def _extension_of(path: str, console: set[str]) -> str:
+    """Return the name of the extension that a source may belong to, or ""."""
+    if path.startswith(_CONSOLE) or path in console:
+        return "cockpit"
+    match = _EXTENSION.fullmatch(path)
+    return match[1] if match else ""
 
 
 def _overlay_changes(
@@ -184,12 +190,7 @@ def _overlay_changes(
             continue
         if is_from_brand and _is_more_than_copied(path, sources, new_sources, baseline):
             raise NeedsImage(f"{source} takes effect only in a build")
-        is_link = old_digest.endswith(LINK) or new_digest.endswith(LINK)
-        if (
-            is_link
-            or _NEEDS_BUILD_OR_BOOT.fullmatch(path)
-            or not _is_copied(path, old_digest, baseline)
-        ):
+        if not _is_pushable(path, old_digest, new_digest, baseline):
             raise NeedsImage(f"{source} takes effect only in a build or a boot")
         # `covered` has the paths at which an overlay has replaced a package's file.
         if not new_digest and path in baseline.covered:
@@ -198,17 +199,25 @@ def _overlay_changes(
             yield path, None
             continue
         node = file(path, sources.read(source), "overlay", _mode(new_digest))
-        if row and path in baseline.installed and is_from_brand:
-            # The brand's file replaces a file of a package that the brand has `installed`. As in
-            # the build, it gets the owner and mode of the package's file.
-            old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
-            node = installed.in_place_of(old_file, node)
-        elif row and old_digest:
-            # An edited file keeps its owner, and also its mode if the build has set one.
-            has_own_mode = int(row["mode"], 8) != _mode(old_digest)  # from tree.toml or tmpfiles.d
-            mode = int(row["mode"], 8) if has_own_mode else node.mode
-            node = replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
-        yield path, node
+        yield path, _with_owner_and_mode(node, old_digest, baseline, is_from_brand=is_from_brand)
+
+
+def _with_owner_and_mode(
+    node: Node, old_digest: str, baseline: Baseline, *, is_from_brand: bool
+) -> Node:
+    """Return an overlay's file with the owner and mode that a build would give it."""
+    row = baseline.rows.get(node.path)
+    if row and node.path in baseline.installed and is_from_brand:
+        # The brand's file replaces a file of a package that the brand has `installed`. As in
+        # the build, it gets the owner and mode of the package's file.
+        old_file = replace(node, mode=int(row["mode"], 8), uid=row["uid"], gid=row["gid"])
+        return installed.in_place_of(old_file, node)
+    if row and old_digest:
+        # An edited file keeps its owner, and also its mode if the build has set one.
+        has_own_mode = int(row["mode"], 8) != _mode(old_digest)  # from tree.toml or tmpfiles.d
+        mode = int(row["mode"], 8) if has_own_mode else node.mode
+        return replace(node, mode=mode, uid=row["uid"], gid=row["gid"])
+    return node
 
 
 def _by_image_path(sources: Sources, digests: Digests) -> dict[str, str]:
@@ -243,6 +252,13 @@ def _is_more_than_copied(
     is_new = baseline.rows.get(path, {}).get("origin") != "brand"
     is_adjusted = any(rule.adjusts(path) for file_rules in rules.values() for rule in file_rules)
     return is_new and (is_adjusted or overlay_rules.is_private(path))
+
+
+def _is_pushable(path: str, old_digest: str, new_digest: str, baseline: Baseline) -> bool:
+    is_link = old_digest.endswith(LINK) or new_digest.endswith(LINK)
+    if is_link or _NEEDS_BUILD_OR_BOOT.fullmatch(path):
+        return False
+    return _is_copied(path, old_digest, baseline)
 
 
 def _is_copied(path: str, old_digest: str, baseline: Baseline) -> bool:

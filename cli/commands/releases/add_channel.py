@@ -49,11 +49,7 @@ def add_channel(
             command="./strake keys init --generate",
         )
     if channel not in keyring.lines:
-        if service is not None:
-            prefix = service_uri(service, directory)
-            (uri,) = provide_online_keys(prefix, directory, [f"{channel}-1"], click.echo).values()
-        elif uri:
-            open_signer(uri, directory, prompt_secret)  # A wrong URI must not enter the keyring.
+        uri = _key_uri(directory, channel, service, uri)
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
         entry = add_to_keyring(directory, channel, secret, uri)
         click.echo(f"added the key {entry.name}, {entry.uri}, which signs {channel}")
@@ -63,12 +59,27 @@ def add_channel(
             "to replace it, edit keyring.toml and rotate the keys",
             command="./strake keys rotate",
         )
-    drafts = KeyDirectory(directory, prompt_secret).draft(now())
-    signatures = (signature for draft in drafts for signature in draft.signatures)
-    incomplete = (signature for signature in signatures if not signature.complete)
-    awaited_keys = (name for signature in incomplete for name in signature.unsigned)
-    if holder := next(awaited_keys, None):
+    if holder := _next_signer(directory):
         suggest("next, sign the new metadata", command=f"./strake keys sign --key {holder}")
         suggest("then commit the key directory, and publish it", command="./strake refresh")
     else:
         click.echo(f"the signed targets metadata already has {channel}")
+
+
+def _key_uri(directory: Path, channel: str, service: str | None, uri: str) -> str:
+    """Return the URI of the channel's key, or "" if a file is to be generated."""
+    if service is not None:
+        prefix = service_uri(service, directory)
+        (uri,) = provide_online_keys(prefix, directory, [f"{channel}-1"], click.echo).values()
+    elif uri:
+        open_signer(uri, directory, prompt_secret)  # A wrong URI must not enter the keyring.
+    return uri
+
+
+def _next_signer(directory: Path) -> str | None:
+    """Draft the new metadata, and return a key that has yet to sign it."""
+    drafts = KeyDirectory(directory, prompt_secret).draft(now())
+    signatures = (signature for draft in drafts for signature in draft.signatures)
+    incomplete = (signature for signature in signatures if not signature.complete)
+    awaited_keys = (name for signature in incomplete for name in signature.unsigned)
+    return next(awaited_keys, None)

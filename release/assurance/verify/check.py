@@ -211,11 +211,7 @@ def verify(
             continue
         release = _check_signatures(session, channel.name, offer, signers.artifacts, omission)
         _count_rebuilds(session, release, signers, rebuilders.threshold)
-        release.audit = audit(session, channel.name, offer, signers.qualifiers)
-        with suppress(TrustError):  # A role that cannot be read is among the problems already.
-            release.notes = recorded_notes(session.role(release_role(channel.name, offer.version)))
-        for text in release.audit.problems:
-            release.fail(MANIFEST, text)
+        _read_results_and_notes(session, release, offer, signers.qualifiers)
         releases.append(release)
     if selection.version and not releases:
         raise NotFoundError(f"the export has left out {selection.version}", "verify its source")
@@ -267,6 +263,16 @@ def verify(
     )
 
 
+def _read_results_and_notes(
+    session: Session, release: _Release, offer: Offer, qualifiers: Verifier
+) -> None:
+    release.audit = audit(session, release.channel, offer, qualifiers)
+    with suppress(TrustError):  # A role that cannot be read is among the problems already.
+        release.notes = recorded_notes(session.role(release_role(release.channel, offer.version)))
+    for text in release.audit.problems:
+        release.fail(MANIFEST, text)
+
+
 def _offers(channels: Sequence[Channel], selection: Selection) -> Iterator[tuple[Channel, Offer]]:
     found = False
     for channel in channels:
@@ -299,13 +305,12 @@ def _supplements(
             *(str(release.version) for release in releases if release.channel == channel.name),
         }
         for kind in SUPPLEMENTS:
-            for target in session.supplement(channel.name, kind).values():
-                selected = custom_fields(target.custom).get("version") in versions
-                also_wanted = everything and (
-                    kind == VULNERABILITIES or not session.source.is_export
-                )
-                if selected or also_wanted:
-                    yield target
+            wants_all = everything and (kind == VULNERABILITIES or not session.source.is_export)
+            yield from (
+                target
+                for target in session.supplement(channel.name, kind).values()
+                if custom_fields(target.custom).get("version") in versions or wants_all
+            )
 
 
 def _check_supplements(
@@ -386,27 +391,16 @@ def _check_signatures(
         artifact.name for artifact in manifest.artifacts if omission.omits(artifact.kind)
     )
     release = _Release(channel, offer.version, manifest, targets, deltas, pruned, left_out)
-    _compare(release, offer)
+    _compare_with_offer(release, offer)
+    _compare_with_targets(release)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     digests[MANIFEST] = offer.manifest.sha256
-    # Every file that the manifest does not list must be a bundle.
-    for name in sorted(targets.keys() - digests.keys()):
-        if name.removesuffix(SUFFIX) in left_out:
-            continue
-        if not name.endswith(SUFFIX):
-            release.fail(name, "is neither in the manifest nor a signature")
-            continue
-        try:
-            _check_bundle(session, release, name, digests, signers)
-        except StrakeError as error:
-            release.fail(name, error.message)
-    for name in sorted(digests.keys() - release.signed - left_out):
-        release.fail(name, "is not signed")
+    _check_bundles(session, release, digests, signers)
     return release
 
 
-def _compare(release: _Release, offer: Offer) -> None:
-    """Check that the manifest agrees with the TUF metadata of the channel and the release."""
+def _compare_with_offer(release: _Release, offer: Offer) -> None:
+    """Check that the manifest agrees with the TUF metadata of the channel."""
     manifest = release.manifest
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
@@ -430,7 +424,11 @@ def _compare(release: _Release, offer: Offer) -> None:
         ]
         if in_manifest != [(blob.name, blob.sha256, blob.size)]:
             release.fail(MANIFEST, f"lists a different {kind} than the channel's metadata")
-    for artifact in manifest.artifacts:
+
+
+def _compare_with_targets(release: _Release) -> None:
+    """Check that the manifest agrees with the TUF metadata of the release."""
+    for artifact in release.manifest.artifacts:
         target = release.targets.get(artifact.name)
         if target is None:
             if artifact.name not in release.pruned:
@@ -439,6 +437,25 @@ def _compare(release: _Release, offer: Offer) -> None:
             release.fail(
                 artifact.name, "has a different digest in the manifest than in the metadata"
             )
+
+
+def _check_bundles(
+    session: Session, release: _Release, digests: dict[str, str], signers: Verifier
+) -> None:
+    """Verify a release's bundles, and that they sign each file in `digests`."""
+    # Every file that the manifest does not list must be a bundle.
+    for name in sorted(release.targets.keys() - digests.keys()):
+        if name.removesuffix(SUFFIX) in release.left_out:
+            continue
+        if not name.endswith(SUFFIX):
+            release.fail(name, "is neither in the manifest nor a signature")
+            continue
+        try:
+            _check_bundle(session, release, name, digests, signers)
+        except StrakeError as error:
+            release.fail(name, error.message)
+    for name in sorted(digests.keys() - release.signed - release.left_out):
+        release.fail(name, "is not signed")
 
 
 def _check_bundle(
@@ -554,16 +571,20 @@ def _read_all(
         if not location.startswith(("http://", "https://")):
             return
         for release, target in copies[1:]:
-            try:
-                with suppress(RangeNotSupportedError):
-                    list(session.part(target, target.size - 1, 1) if target.size else ())
-            except StrakeError as error:
-                release.fail(target.path.rpartition("/")[2], error.message)
+            _request_last_byte(session, release, target)
 
     largest_first = sorted(jobs.values(), key=lambda copies: -copies[0][1].size)
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         for _ in pool.map(read, largest_first):
             pass
+
+
+def _request_last_byte(session: Session, release: _Release, target: Target) -> None:
+    try:
+        with suppress(RangeNotSupportedError):
+            list(session.part(target, target.size - 1, 1) if target.size else ())
+    except StrakeError as error:
+        release.fail(target.path.rpartition("/")[2], error.message)
 
 
 def _dedup_key(directory: Path | None, target: Target) -> object:

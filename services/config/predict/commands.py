@@ -31,16 +31,7 @@ _SYSTEMD_ACCOUNTS = ("root", "nobody")
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the settings of the config's units that make them fail."""
     for file in units.own_files(setup):
-        conditions = [entry.value for entry in file.entries if entry.key.startswith("Condition")]
-        in_other_root = any(entry.key in ("RootDirectory", "RootImage") for entry in file.entries)
-        for entry in file.entries:
-            if not entry.value or entry.section in ("Unit", "Install") or in_other_root:
-                continue
-            reason = _problem(entry, file, setup)
-            # With a condition on the missing path, systemd skips the unit instead.
-            is_guarded = any(path.startswith("/") and path in reason for path in conditions)
-            if reason and not is_guarded:
-                yield file.notice(reason, entry.key)
+        yield from _failing_settings(file, setup)
         yield from _second_start(file, setup)
     for path, text in setup.texts.items():
         node = setup.machine.node(path)
@@ -49,21 +40,32 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield about_file(path, f"{path} cannot run: {reason}")
 
 
+def _failing_settings(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
+    conditions = [entry.value for entry in file.entries if entry.key.startswith("Condition")]
+    in_other_root = any(entry.key in ("RootDirectory", "RootImage") for entry in file.entries)
+    for entry in file.entries:
+        if not entry.value or entry.section in ("Unit", "Install") or in_other_root:
+            continue
+        reason = _problem(entry, file, setup)
+        # With a condition on the missing path, systemd skips the unit instead.
+        is_guarded = any(path.startswith("/") and path in reason for path in conditions)
+        if reason and not is_guarded:
+            yield file.notice(reason, entry.key)
+
+
 def _problem(entry: UnitFileLine, file: OwnFile, setup: ProvisionedMachine) -> str:
     fails = f"{file.unit} fails"
     if _EXEC.fullmatch(entry.key):
-        match = _PROGRAM.match(entry.value)
-        reason = ""
-        if match and "-" not in match["prefixes"]:
-            reason = _program_problem(match["program"], setup)
-        script = _SCRIPT.match(entry.value)
-        if script and setup.lacks(script[1]):
-            reason = reason or f"{script[1]} does not exist"
+        reason = _command_problem(entry.value, setup)
         return f"{fails} in {entry.key}=: {reason}" if reason else ""
     if entry.key in ("User", "Group", "SupplementaryGroups", "SocketUser", "SocketGroup"):
         is_dynamic = setup.units.values(file.unit, "Service", "DynamicUser")
         reason = "" if is_dynamic else _account_problem(entry, setup)
         return f"{fails}: {reason}" if reason else ""
+    return _path_problem(entry, file, setup)
+
+
+def _path_problem(entry: UnitFileLine, file: OwnFile, setup: ProvisionedMachine) -> str:
     path = entry.value
     is_literal_path = re.fullmatch("/[^%*]*", path)
     if entry.key not in ("EnvironmentFile", "WorkingDirectory") or not is_literal_path:
@@ -73,6 +75,17 @@ def _problem(entry: UnitFileLine, file: OwnFile, setup: ProvisionedMachine) -> s
     if not setup.lacks(path) or (entry.key == "WorkingDirectory" and is_created):
         return ""
     return f"{file.unit} needs {path}, which this config does not write"
+
+
+def _command_problem(command: str, setup: ProvisionedMachine) -> str:
+    match = _PROGRAM.match(command)
+    reason = ""
+    if match and "-" not in match["prefixes"]:
+        reason = _program_problem(match["program"], setup)
+    script = _SCRIPT.match(command)
+    if script and setup.lacks(script[1]):
+        reason = reason or f"{script[1]} does not exist"
+    return reason
 
 
 def _account_problem(entry: UnitFileLine, setup: ProvisionedMachine) -> str:
@@ -98,16 +111,7 @@ def _program_problem(program: str, setup: ProvisionedMachine) -> str:
     candidates = [program] if "/" in program else [f"{directory}/{name}" for directory in _PATH]
     path = next((path for path in candidates if machine.stat(path)), "")
     if not path:
-        if not all(map(setup.lacks, candidates)):
-            return ""
-        places = [f"{directory}/{name}" for directory in (*_PATH, "/opt/bin")]
-        advice = ""
-        if elsewhere := next((place for place in places if machine.stat(place)), ""):
-            advice = f": use {elsewhere}"
-        elif name in _ADVICE:
-            advice = f": {_ADVICE[name]}"
-        siblings = machine.listdir(candidates[-1].rpartition("/")[0] or "/")
-        return f"{program} does not exist{advice or did_you_mean(misspelling_of(name, siblings))}"
+        return _missing_program_problem(program, candidates, setup)
     node = machine.stat(path)
     if node and node.kind == "directory":
         return f"{program} is a directory"
@@ -117,6 +121,21 @@ def _program_problem(program: str, setup: ProvisionedMachine) -> str:
     if text and not text.startswith("#!"):
         return f'{program} does not begin with a line such as "#!/bin/sh"'
     return ""
+
+
+def _missing_program_problem(program: str, candidates: list[str], setup: ProvisionedMachine) -> str:
+    machine = setup.machine
+    name = program.rpartition("/")[2]
+    if not all(map(setup.lacks, candidates)):
+        return ""
+    places = [f"{directory}/{name}" for directory in (*_PATH, "/opt/bin")]
+    advice = ""
+    if elsewhere := next((place for place in places if machine.stat(place)), ""):
+        advice = f": use {elsewhere}"
+    elif name in _ADVICE:
+        advice = f": {_ADVICE[name]}"
+    siblings = machine.listdir(candidates[-1].rpartition("/")[0] or "/")
+    return f"{program} does not exist{advice or did_you_mean(misspelling_of(name, siblings))}"
 
 
 def interpreter_problem(script: str, setup: ProvisionedMachine) -> str:

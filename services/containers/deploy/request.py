@@ -82,23 +82,9 @@ class DeployRequest:
             return Description(name=record.name)
         if self.rollback:
             return self._limited(record.rollback_target().description)
-        # A component that was deployed with `--isolate` stays isolated if a later run lacks that
-        # flag. Only an explicit `Isolate` in the file turns its user namespace off again.
+        wanted = self.description.isolated(self._isolated(record))
         old = record.deployed.components
-        isolated = (
-            name
-            for name, component in self.description.components.items()
-            if self.isolate
-            or (not component.states_isolation and name in old and old[name].template.isolate)
-        )
-        wanted = self.description.isolated(isolated)
-        # The services of inactive profiles keep the definition with which they were deployed.
-        kept = wanted.inactive & {
-            instance.component for instance in record.deployed.instances if instance.id in installed
-        }
-        # So do their release steps, which have no containers.
-        needed = {name for service in kept for name in record.deployed.dependencies_of(service)}
-        kept |= {name for name in needed & wanted.inactive if old[name].is_job}
+        kept = _kept_inactive(wanted, record.deployed, installed)
         components = dict(wanted.components) | {name: old[name] for name in sorted(kept)}
         if wanted.is_project:
             for name, component in components.items():
@@ -107,6 +93,17 @@ class DeployRequest:
                 if name in old and not self.amends:
                     components[name] = components[name].with_additions_of(old[name])
         return self._limited(replace(wanted, components=components, name=record.name))
+
+    def _isolated(self, record: Record) -> Iterator[str]:
+        # A component that was deployed with `--isolate` stays isolated if a later run lacks that
+        # flag. Only an explicit `Isolate` in the file turns its user namespace off again.
+        old = record.deployed.components
+        return (
+            name
+            for name, component in self.description.components.items()
+            if self.isolate
+            or (not component.states_isolation and name in old and old[name].template.isolate)
+        )
 
     def _limited(self, wanted: Description) -> Description:
         """Return a description in which the services that were not named are inactive."""
@@ -134,6 +131,19 @@ class DeployRequest:
             ]
             if instance.image and known and instance.image not in known:
                 yield f"{instance.id} runs the Image of its container {name}, not {instance.image}"
+
+
+def _kept_inactive(
+    wanted: Description, deployed: Description, installed: Collection[str]
+) -> frozenset[str]:
+    # The services of inactive profiles keep the definition with which they were deployed.
+    kept = wanted.inactive & {
+        instance.component for instance in deployed.instances if instance.id in installed
+    }
+    # So do their release steps, which have no containers.
+    needed = {name for service in kept for name in deployed.dependencies_of(service)}
+    kept |= {name for name in needed & wanted.inactive if deployed.components[name].is_job}
+    return kept
 
 
 class Report(NamedTuple):

@@ -13,7 +13,7 @@ on a machine that is down.
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import quote
 
@@ -117,26 +117,36 @@ def for_current(client: Client, wait: Wait, names: Sequence[str], target: str) -
     explained = False
     last_progress = 0.0
     while waiting:
-        for name, unit in client.cache.units(waiting).items():
-            if unit is None:
-                raise FleetError(f"Error waiting for units: unit {name} was destroyed")
-            # A unit is not fully unloaded while it is still assigned to a machine.
-            still_placed = target == "inactive" and unit.get("machineID")
-            if unit.get("currentState", "inactive") == target and not still_placed:
-                del waiting[name]
-                report_state(client, unit)
-                last_progress = deadline.attempts
+        for name, unit in _units_in_state(client, waiting, target):
+            del waiting[name]
+            report_state(client, unit)
+            last_progress = deadline.attempts
+        if not waiting:
+            return
         # Explain the delay only after no unit has made progress for one attempt.
-        if waiting and deadline.attempts >= last_progress + 1 and not explained:
+        if deadline.attempts >= last_progress + 1 and not explained:
             explained = True
             for name in waiting:
                 explain(client, name)
-        if waiting and deadline.new_attempt() and deadline.attempts >= _STUCK_ATTEMPTS:
+        if deadline.new_attempt() and deadline.attempts >= _STUCK_ATTEMPTS:
             _check_obstacles(client, waiting)
-        if waiting and not deadline.pause():
+        if not deadline.pause():
             late = next(iter(waiting))
             message = f"timed out waiting for unit {late} to report state {target}"
             raise FleetError(f"Error waiting for units: {message}")
+
+
+def _units_in_state(
+    client: Client, names: Collection[str], target: str
+) -> Iterator[tuple[str, Json]]:
+    """Yield the units with the current state `target`. Raises FleetError if one was destroyed."""
+    for name, unit in client.cache.units(names).items():
+        if unit is None:
+            raise FleetError(f"Error waiting for units: unit {name} was destroyed")
+        # A unit is not fully unloaded while it is still assigned to a machine.
+        still_placed = target == "inactive" and unit.get("machineID")
+        if unit.get("currentState", "inactive") == target and not still_placed:
+            yield name, unit
 
 
 def for_current_streaming(client: Client, wait: Wait, names: Sequence[str], target: str) -> None:
@@ -260,6 +270,11 @@ def for_goals(client: Client, wait: Wait, goals: Mapping[str, ExpectedState]) ->
             message = f"timed out waiting for unit {pending[0]} to report active state"
             failures.append(FleetError(f"Error waiting for units: {message}"))
             break
+    _raise_last(client, failures)
+
+
+def _raise_last(client: Client, failures: Sequence[FleetError]) -> None:
+    """Raise the last failure, if there is any, and print the others as warnings."""
     for failure in failures[:-1]:
         client.warn(failure.message)
     if failures:
@@ -302,16 +317,9 @@ class _Watch:
         `is_new_attempt`.
         """
         verdicts = [judge(state, self._goal, attempts * ATTEMPT_S) for state in states]
-        # SKIPPED means that systemd did not start the unit, as when a `Condition...=` is false. A
-        # global unit may use a condition to run on only some machines. So a skip on 2 of 3 machines
-        # is no failure, but a skip on all 3 is, once all 3 have reported.
-        may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
         machines = {state.machine for state in states}
         all_have_reported = bool(states) and machines.issuperset(self._targets or ())
-        for state, verdict in zip(states, verdicts, strict=True):
-            is_excused = verdict is Verdict.SKIPPED and (may_skip or not all_have_reported)
-            if verdict.is_failure and not is_excused:
-                raise self._failure(state, verdict)
+        self._check_verdicts(states, verdicts, all_have_reported=all_have_reported)
         if not all_have_reported or Verdict.PENDING in verdicts:
             self.up_since = None
             if is_new_attempt and not all_have_reported:
@@ -328,6 +336,19 @@ class _Watch:
         if states[0].outcome == Outcome.EXITED:
             self._client.warn(f"Unit {self._name} is not running: {states[0].cause}")
         return True
+
+    def _check_verdicts(
+        self, states: Sequence[UnitState], verdicts: Sequence[Verdict], *, all_have_reported: bool
+    ) -> None:
+        """Raise FleetError for the first machine on which the unit has failed."""
+        # SKIPPED means that systemd did not start the unit, as when a `Condition...=` is false. A
+        # global unit may use a condition to run on only some machines. So a skip on 2 of 3 machines
+        # is no failure, but a skip on all 3 is, once all 3 have reported.
+        may_skip = self._goal.is_global and set(verdicts) != {Verdict.SKIPPED}
+        for state, verdict in zip(states, verdicts, strict=True):
+            is_excused = verdict is Verdict.SKIPPED and (may_skip or not all_have_reported)
+            if verdict.is_failure and not is_excused:
+                raise self._failure(state, verdict)
 
     def _on_missing_states(self, states: Sequence[UnitState]) -> None:
         """Explain once why a machine has not reported. Raises FleetError if none fits."""
@@ -371,11 +392,7 @@ def for_moves(client: Client, wait: Wait, sources: Mapping[str, str]) -> None:
     returned: list[str] = []
     for name, source in sources.items():
         try:
-            while (move := client.call("GET", f"units/{quote(name)}/move"))["moving"]:
-                leader.check(move)
-                if not deadline.pause():
-                    raise FleetError(f"timed out while waiting for {name}; its move goes on")
-                time.sleep(ATTEMPT_S / 4)
+            _await_move(client, name, deadline, leader)
         except ApiError as error:
             if error.code != 404:
                 raise
@@ -391,6 +408,14 @@ def for_moves(client: Client, wait: Wait, sources: Mapping[str, str]) -> None:
         raise FleetError(message, command=f"fleetctl explain {returned[0]}")
 
 
+def _await_move(client: Client, name: str, deadline: Deadline, leader: LeaderWatch) -> None:
+    while (move := client.call("GET", f"units/{quote(name)}/move"))["moving"]:
+        leader.check(move)
+        if not deadline.pause():
+            raise FleetError(f"timed out while waiting for {name}; its move goes on")
+        time.sleep(ATTEMPT_S / 4)
+
+
 def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) -> None:
     """Wait until units have stopped on every machine or, with `gone`, have been unloaded.
 
@@ -401,18 +426,25 @@ def for_stopped(client: Client, wait: Wait, names: Sequence[str], gone: bool) ->
     waiting = dict.fromkeys(names)
     while waiting:
         for name, states in client.cache.states(waiting).items():
-            # An unloaded unit has no state at all. A stopped one has a state whose `since`, the
-            # time at which fleet started it, is 0 again.
-            unstopped = [state for state in states if gone or is_running(state) or state.since]
-            for state in unstopped:
-                _check_stopping(client, state, gone, deadline)
-            if not unstopped:
+            if _has_stopped(client, states, gone, deadline):
                 del waiting[name]
         if waiting and not gone and deadline.new_attempt():
             _check_obstacles(client, waiting)
         if waiting and not deadline.pause():
             message = f"timed out waiting for unit {next(iter(waiting))} to stop"
             raise FleetError(f"Error waiting for units: {message}")
+
+
+def _has_stopped(
+    client: Client, states: Sequence[UnitState], gone: bool, deadline: Deadline
+) -> bool:
+    """Return whether a unit has stopped everywhere. Raises FleetError if it is not going to."""
+    # An unloaded unit has no state at all. A stopped one has a state whose `since`, the time at
+    # which fleet started it, is 0 again.
+    unstopped = [state for state in states if gone or is_running(state) or state.since]
+    for state in unstopped:
+        _check_stopping(client, state, gone, deadline)
+    return not unstopped
 
 
 def _check_stopping(client: Client, state: UnitState, gone: bool, deadline: Deadline) -> None:
