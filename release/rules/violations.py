@@ -1,7 +1,12 @@
-"""The rules that a published state already breaks, each with the command that repairs it."""
+"""The rules that a published state already breaks, each with the command that repairs it.
+
+A *barrier* is a release that machines must install on their way to a later one. A version is
+*stranded* if its machines have no path to the channel's current release.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from release.rules.admission import DAMAGED, WITHDRAWAL
 from release.rules.barriers import (
@@ -16,6 +21,9 @@ from release.rules.paths import stranded_versions
 from release.rules.requests import ReleaseFacts
 from release.rules.version_lists import named_versions
 from services.lib.release.version import Version
+
+if TYPE_CHECKING:
+    from release.rules.record import Finding
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,12 +44,7 @@ def find_violations(
 ) -> Iterator[Violation]:
     """Yield what affects machines now. `facts` has the test results of the releases on offer."""
     for name, channel in state.channels.items():
-        stranded = stranded_versions(channel)
-        if by_mistake := [version for version in stranded if version not in channel.abandoned]:
-            yield Violation(name, *describe_stranding(channel, by_mistake))
-        if on_purpose := [version for version in stranded if version in channel.abandoned]:
-            problem, repair = describe_stranding(channel, on_purpose)
-            yield Violation(name, problem, repair, accepted=True)
+        yield from _strandings(name, channel)
         # For example, 402.0.0 goes to all machines, and its barrier 401.0.0 only to 10 %. The other
         # 90 % then install 401.0.0 all the same, on their way to 402.0.0.
         for version, barrier in sorted(overruled_rollouts(channel)):
@@ -54,15 +57,30 @@ def find_violations(
             if (needed := barrier_for(channel, version)) != offer.barrier:
                 yield Violation(name, f"{version} lacks the barrier {needed}", repeat_rollout)
             known = facts.get(version, ReleaseFacts())
-            for finding in open_blockers(state, channel, version, known):
-                problem = f"{version} is offered although {describe_blocker(finding)}"
-                repair = f"./strake qualify {version} --channel {name} --retry"
-                if finding.name == DAMAGED:
-                    repair = "./strake repository restore --served COPY"
-                # A withdrawal from another channel breaks no rule here. Whoever withdrew the
-                # release chose to leave it in this channel.
-                if finding.name != WITHDRAWAL:
-                    yield Violation(name, problem, repair)
+            yield from _blocked_offers(name, version, open_blockers(state, channel, version, known))
+
+
+def _strandings(name: str, channel: ChannelState) -> Iterator[Violation]:
+    stranded = stranded_versions(channel)
+    if by_mistake := [version for version in stranded if version not in channel.abandoned]:
+        yield Violation(name, *describe_stranding(channel, by_mistake))
+    if on_purpose := [version for version in stranded if version in channel.abandoned]:
+        problem, repair = describe_stranding(channel, on_purpose)
+        yield Violation(name, problem, repair, accepted=True)
+
+
+def _blocked_offers(
+    name: str, version: Version, blockers: Iterable[Finding]
+) -> Iterator[Violation]:
+    for finding in blockers:
+        problem = f"{version} is offered although {describe_blocker(finding)}"
+        repair = f"./strake qualify {version} --channel {name} --retry"
+        if finding.name == DAMAGED:
+            repair = "./strake repository restore --served COPY"
+        # A withdrawal from another channel breaks no rule here. Whoever withdrew the
+        # release chose to leave it in this channel.
+        if finding.name != WITHDRAWAL:
+            yield Violation(name, problem, repair)
 
 
 def describe_stranding(channel: ChannelState, versions: Iterable[Version]) -> tuple[str, str]:

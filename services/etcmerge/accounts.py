@@ -6,6 +6,9 @@
   administrator removes one, it stays removed.
 - The comment, home and shell of an image's user follow the release, unless they were changed.
 - No account is removed, because it may own files, and a rollback needs it.
+
+A merge has three sides: `image` has the new release's files, `base` those of the previous image,
+and `local` the machine's own.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ SUBGID = "/etc/subgid"
 FILES = {GROUP: 4, GSHADOW: 4, SHADOW: 9, PASSWD: 7, SUBUID: 3, SUBGID: 3}
 """The number of fields in each file. In this order, a user is written after all that it needs."""
 
+_KINDS = {PASSWD: ("user", "UID"), GROUP: ("group", "GID")}
 REGULAR_IDS = range(1000, 60001)
 _SYSTEM_IDS = range(999, 100, -1)
 # Positions in a row, whose first field is the name: `core:x:1000:1000:...` or `docker:x:112:core`.
@@ -145,9 +149,8 @@ class _Merger:
     def _account(self, path: str, row: Row, *, damaged: bool) -> None:
         name = row[0]
         wanted_id = row[_ID]
-        kind, id_kind = ("user", "UID") if path == PASSWD else ("group", "GID")
-        table = self.local[path]
-        if existing := table.get(name):
+        kind, id_kind = _KINDS[path]
+        if existing := self.local[path].get(name):
             is_new = self.base[path].get(name) is None
             if is_new and existing[_ID] != wanted_id:
                 self.notes.setdefault(path, []).append(
@@ -156,8 +159,14 @@ class _Merger:
                 )
             return
         removed_locally = is_regular(row) and f"{path}:{name}" in self.history.offered
-        if removed_locally and not damaged:
-            return
+        if damaged or not removed_locally:
+            self._add_account(path, row)
+
+    def _add_account(self, path: str, row: Row) -> None:
+        name = row[0]
+        wanted_id = row[_ID]
+        kind, id_kind = _KINDS[path]
+        table = self.local[path]
         new = list(row)
         if holder := next((other for other in table if other[_ID] == wanted_id), None):
             new[_ID] = self._free_id(name, REGULAR_IDS if is_regular(row) else _SYSTEM_IDS)
@@ -221,9 +230,7 @@ class _Merger:
                     self.history.own.add(key)
                 is_member = True
             for entry in filter(None, (row, self.local[GSHADOW].get(group))):
-                if is_member != (user in _members(entry)):
-                    others = [name for name in _members(entry) if name != user]
-                    entry[_MEMBERS] = ",".join([*others, user] if is_member else others)
+                _set_member(entry, user, is_member=is_member)
 
     def _subordinate_ids(self, path: str) -> None:
         table = self.local[path]
@@ -248,6 +255,12 @@ def _free_start(start: int, count: int, used: Collection[range]) -> int:
 
 def _members(row: Row) -> list[str]:
     return row[_MEMBERS].replace(",", " ").split()
+
+
+def _set_member(row: Row, user: str, *, is_member: bool) -> None:
+    if is_member != (user in _members(row)):
+        others = [name for name in _members(row) if name != user]
+        row[_MEMBERS] = ",".join([*others, user] if is_member else others)
 
 
 def _memberships(files: Mapping[str, Table]) -> Iterator[tuple[str, str]]:

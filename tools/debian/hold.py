@@ -84,22 +84,26 @@ def with_required(
         state = _after_update(reasons, locked, newest)
         # A package that Debian has removed cannot be updated, so it is left out.
         held = {name for name in locked if name not in reasons and newest(name)}
-        # A relation has two sides: the package that states it, and the package that it names. If it
-        # is unmet, and exactly one side is still held, that side must be updated too.
-        forced = {}
-        for fields in state.values():
-            package = fields["package"]
-            for other, text in _unmet(fields, state):
-                if (other in held) != (package in held):
-                    held_side = other if other in held else package
-                    forced[held_side] = f"{package} {fields['version']} {text}"
+        forced = _forced_updates(state, held)
         if not forced:
             return {name: reason for name, reason in reasons.items() if name not in names}
         for name, reason in sorted(forced.items()):
-            family = _family(origins.source(locked[name]).name)
-            for relative, fields in locked.items():
-                if origins.source(fields).name in family:
-                    reasons.setdefault(relative, reason)
+            for relative in _relatives(name, locked):
+                reasons.setdefault(relative, reason)
+
+
+def _forced_updates(state: Mapping[str, Stanza], held: Collection[str]) -> dict[str, str]:
+    """Return the held packages that an unmet relation forces to move, each with the reason."""
+    # A relation has two sides: the package that states it, and the package that it names. If it
+    # is unmet, and exactly one side is still held, that side must be updated too.
+    forced = {}
+    for fields in state.values():
+        package = fields["package"]
+        for other, text in _unmet(fields, state):
+            if (other in held) != (package in held):
+                held_side = other if other in held else package
+                forced[held_side] = f"{package} {fields['version']} {text}"
+    return forced
 
 
 def kept_back(
@@ -117,13 +121,7 @@ def kept_back(
     kept = {package: name for name in names for package in selected(name, locked, newest) or ()}
     if not kept:
         return {}
-    outdated: dict[frozenset[str], set[str]] = {}  # by family
-    for package, fields in locked.items():
-        if package in kept:
-            continue
-        latest = newest(package) or fields
-        if latest["version"] != fields["version"]:
-            outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
+    outdated = _outdated_by_family(kept, locked, newest)
     updated = (
         fields if name in kept else newest(name) or fields for name, fields in locked.items()
     )
@@ -137,7 +135,27 @@ def kept_back(
         forced_to_move = kept.keys() & with_required(packages, locked, newest)
         if blockers := dropped | forced_to_move:
             kept |= dict.fromkeys(packages, kept[min(blockers)])
-    # An old version may need a library that Debian has since removed.
+    _keep_removed_dependencies(kept, locked, newest)
+    return kept
+
+
+def _outdated_by_family(
+    kept: Collection[str], locked: Mapping[str, Stanza], newest: Newest
+) -> dict[frozenset[str], set[str]]:
+    outdated: dict[frozenset[str], set[str]] = {}
+    for package, fields in locked.items():
+        if package in kept:
+            continue
+        latest = newest(package) or fields
+        if latest["version"] != fields["version"]:
+            outdated.setdefault(_family(origins.source(fields).name), set()).add(package)
+    return outdated
+
+
+def _keep_removed_dependencies(
+    kept: dict[str, str], locked: Mapping[str, Stanza], newest: Newest
+) -> None:
+    """Add to `kept` the libraries that its old versions need, and that Debian has since removed."""
     queue = list(kept)
     while queue:
         package = queue.pop()
@@ -145,7 +163,6 @@ def kept_back(
             if needed in locked and needed not in kept and not newest(needed):
                 kept[needed] = kept[package]
                 queue.append(needed)
-    return kept
 
 
 def indices_holding(
@@ -184,6 +201,12 @@ def _dependencies(fields: Stanza) -> list[str]:
 
 def _family(source: str) -> frozenset[str]:
     return KERNEL if source in KERNEL else frozenset({source})
+
+
+def _relatives(name: str, locked: Mapping[str, Stanza]) -> list[str]:
+    """Return the locked packages of a package's family, including itself."""
+    family = _family(origins.source(locked[name]).name)
+    return [other for other, fields in locked.items() if origins.source(fields).name in family]
 
 
 def _linked(fields: Stanza, names: Collection[str]) -> list[origins.Source]:

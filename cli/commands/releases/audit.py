@@ -30,7 +30,7 @@ from cli.options.repository_reader import history_session, location_option, root
 from cli.paths import resolve_from_caller
 from release.assurance.advisories.baseline import AuditBaseline
 from release.assurance.audit import assess, contents, fields, output, settings
-from release.assurance.audit.model import PYPI, AuditError, Contents, Severity
+from release.assurance.audit.model import PYPI, AuditError, Contents, Report, Severity
 from release.assurance.audit.settings import FailOn, Threshold
 from release.branding.brand import holds
 from release.contents.artifacts import artifact_set
@@ -132,10 +132,7 @@ def audit(
     Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
     unreadable, stale, or lacks most of the vulnerabilities that were published for a release.
     """
-    # Feeds and SBOMs are millions of objects, which the garbage collector would scan repeatedly.
-    if gc.isenabled():
-        gc.disable()
-        click.get_current_context().call_on_close(gc.enable)
+    _pause_garbage_collector()
     ids = _checked_ids(wanted)
     config = settings.load(brand_dir(brand))
     threshold = Threshold(
@@ -156,11 +153,7 @@ def audit(
             report = assess.assess(packages, feeds, config.decisions, time.date())
             if problem := subject.baseline.incompleteness(packages, report, time):
                 _refuse(problem, "check that the feeds are complete", force=force)
-            if ids:
-                report = replace(
-                    report, findings=tuple(f for f in report.findings if ids.intersection(f.ids))
-                )
-            audits.append(output.Audit(subject.title, subject.channels, report))
+            audits.append(output.Audit(subject.title, subject.channels, _narrowed(report, ids)))
     reports = [audited.report for audited in audits]
     decisions = [decision for decision in config.decisions if not ids or decision.id in ids]
     # Note the decisions that have expired, or that change no finding.
@@ -169,12 +162,22 @@ def audit(
     for name in sorted(ids - mentioned):
         notes.append(assess.why_no_finding(name, feeds))
     result = output.Result(audits, feeds.info, threshold, time, notes, all_holds)
-    if as_json:
-        json.dump(output.as_json(result, everything=everything or bool(ids)), sys.stdout, indent=1)
-        print(flush=True)
-    else:
-        click.echo("\n".join(output.as_text(result, everything=everything, detailed=bool(ids))))
+    _print(result, as_json=as_json, everything=everything, detailed=bool(ids))
     _exit_if_failed(result, brand)
+
+
+def _pause_garbage_collector() -> None:
+    # Feeds and SBOMs are millions of objects, which the garbage collector would scan repeatedly.
+    if gc.isenabled():
+        gc.disable()
+        click.get_current_context().call_on_close(gc.enable)
+
+
+def _narrowed(report: Report, ids: frozenset[str]) -> Report:
+    """Keep only the findings about `ids`, if any are given."""
+    if not ids:
+        return report
+    return replace(report, findings=tuple(f for f in report.findings if ids.intersection(f.ids)))
 
 
 def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
@@ -376,6 +379,14 @@ def _work_tree(name: str, variant_names: Sequence[str]) -> _Subject:
         manifest, lambda file: paths[file.name].read_bytes(), variant_names
     )
     return _Subject("The work tree", channels=(), flavors=flavors)
+
+
+def _print(result: output.Result, *, as_json: bool, everything: bool, detailed: bool) -> None:
+    if as_json:
+        json.dump(output.as_json(result, everything=everything or detailed), sys.stdout, indent=1)
+        print(flush=True)
+    else:
+        click.echo("\n".join(output.as_text(result, everything=everything, detailed=detailed)))
 
 
 def _exit_if_failed(result: output.Result, brand: str) -> None:

@@ -212,14 +212,7 @@ def _source_lines(
         return
     shown.sort(key=_urgency)
     binaries = _binaries(findings)
-    first = findings[0]
-    names = list(dict.fromkeys(binary.name for binary in binaries))
-    if len(names) > _NAMES + 1 and not everything:  # "1 more" would be no shorter than the name.
-        names[_NAMES:] = [f"{len(names) - _NAMES} more"]
-    parts = ", ".join(dict.fromkeys(part for binary in binaries for part in binary.parts))
-    how = "linked into" if _is_static(first) else "in"
-    heading = f"{first.source} {first.source_version}, {how} {', '.join(names)} ({parts})"
-    yield f"  {printable(heading)}"
+    yield f"  {printable(_heading(findings[0], binaries, everything=everything))}"
     listed = shown if everything else shown[:ROWS]
     rows = table_lines(
         (finding.id, _state(finding), finding.severity, finding.summary) for finding in listed
@@ -229,13 +222,26 @@ def _source_lines(
             yield f"    {row}" if len(row) <= _WIDTH - 4 else f"    {row[: _WIDTH - 5]}…"
             continue
         yield f"    {row}"
-        if len(finding.binaries) < len(binaries):
-            yield from _wrapped(f"Only in {', '.join(b.name for b in finding.binaries)}.")
-        prefix = "Decision: " if finding.basis is Basis.DECISION else ""
-        for text in filter(None, (prefix + finding.evidence, finding.note)):
-            yield from _wrapped(text)
+        yield from _reason_lines(finding, binaries)
     if len(shown) > len(listed):
         yield f"    and {len(shown) - len(listed):,} more"
+
+
+def _heading(first: Finding, binaries: Sequence[Binary], *, everything: bool) -> str:
+    names = list(dict.fromkeys(binary.name for binary in binaries))
+    if len(names) > _NAMES + 1 and not everything:  # "1 more" would be no shorter than the name.
+        names[_NAMES:] = [f"{len(names) - _NAMES} more"]
+    parts = ", ".join(dict.fromkeys(part for binary in binaries for part in binary.parts))
+    how = "linked into" if _is_static(first) else "in"
+    return f"{first.source} {first.source_version}, {how} {', '.join(names)} ({parts})"
+
+
+def _reason_lines(finding: Finding, binaries: Sequence[Binary]) -> Iterator[str]:
+    if len(finding.binaries) < len(binaries):
+        yield from _wrapped(f"Only in {', '.join(b.name for b in finding.binaries)}.")
+    prefix = "Decision: " if finding.basis is Basis.DECISION else ""
+    for text in filter(None, (prefix + finding.evidence, finding.note)):
+        yield from _wrapped(text)
 
 
 def _urgency(finding: Finding) -> tuple[int, bool, float, str]:

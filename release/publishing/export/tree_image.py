@@ -129,12 +129,16 @@ def to_registry(
                 str(entry.version), image_id, names, is_new, architecture.name
             )
         document = manifests[architectures.DEFAULT] if is_single else _index(entry, manifests)
-        for tag in tags:
-            if (current := tag.current()) and not _release_of(current):
-                raise ExportError(f"{tag} is not a release's image", "choose another repository")
-            if current != document:
-                tag.tag_manifest(document)
+        _set_tags(tags, document)
         yield from exports.values()
+
+
+def _set_tags(tags: Sequence[RegistryDestination], document: bytes) -> None:
+    for tag in tags:
+        if (current := tag.current()) and not _release_of(current):
+            raise ExportError(f"{tag} is not a release's image", "choose another repository")
+        if current != document:
+            tag.tag_manifest(document)
 
 
 def _current(tag: RegistryDestination, entry: Entry) -> bytes | None:

@@ -211,56 +211,63 @@ def _etcd_config(options: Options) -> GatewayConfig | None:
 
 def _examine_registry(client: Client, findings: _Health) -> None:
     """Add to `findings` what the ordinary routes say of machines, units, configs and access."""
-
-    def attempt(what: str, call: Callable[[], _T]) -> _T | None:
-        try:
-            return call()
-        except ApiError as error:
-            # A route that cannot be read is a critical problem, with two exceptions. A 404 only
-            # means that this server lacks the route. And if a critical problem is known already,
-            # that is the likely cause, and says more.
-            if error.code != _NOT_FOUND and findings.is_good:
-                message = f"cannot read {what}: {error.message}"
-                hint = "see `journalctl -u fleet`"
-                findings.problems.append(Problem("unreadable", message, hint, "critical"))
-            return None
-
-    def get(path: str) -> Json | None:
-        return attempt(path, lambda: client.call("GET", path, wait=_READ_S))
-
     # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
     # then not judged, because the alarm is the problem to report.
-    configs = get("config")
+    configs = _get(client, findings, "config")
     is_writable = not diagnosis.alarms(findings.members)
-    findings.machines = attempt("the machines", client.machines)
+    findings.machines = _attempt(findings, "the machines", client.machines)
     unpinned: list[str] = []
     if findings.machines is not None and is_writable:
         findings.problems += diagnosis.of_machines(findings.machines)
-        units = attempt("the units", client.units) or []
+        units = _attempt(findings, "the units", client.units) or []
         placed = [unit for unit in units if not is_global(unit)]
         findings.problems += diagnosis.of_units(placed, findings.machines)
-        states = attempt("the units' states", client.states) or []
+        states = _attempt(findings, "the units' states", client.states) or []
         findings.problems += diagnosis.of_states(units, states, time.time())
         unpinned = [unit["name"] for unit in placed if has_unpinned_data(unit)]
     if configs:
         findings.problems += _of_configs(configs)
-    if (findings.secure is not False) and (enrolled := get("cluster/machines")):
-        findings.secure = True
-        findings.enrolled = enrolled["machines"]
-        # A member whose etcd is unhealthy has been reported already.
-        unhealthy = {
-            member.host for member in findings.members if member.state is not State.HEALTHY
-        }
-        rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
-        findings.problems += diagnosis.of_enrolled(rows if is_writable else ())
-        listed = (get("cluster/grants") or {}).get("grants", ())
-        findings.problems += diagnosis.of_grants(_ineffective_grants(listed))
-        findings.open_claims = any(problem.kind == "group-claims" for problem in findings.problems)
+    if findings.secure is not False:
+        _examine_access(client, findings, is_writable=is_writable)
     if unpinned and (older := _older_schedulers(findings)):
         findings.problems.append(diagnosis.unpinned_data(unpinned, older))
     if findings.secure is False:
         message = "this cluster has no CA, so any writer to its etcd is root on all machines"
         findings.problems.append(Problem("open-cluster", message, "see `fleetctl help secure`"))
+
+
+def _examine_access(client: Client, findings: _Health, *, is_writable: bool) -> None:
+    """Add to `findings` the enrolled machines and the grants of a secure cluster."""
+    enrolled = _get(client, findings, "cluster/machines")
+    if not enrolled:
+        return
+    findings.secure = True
+    findings.enrolled = enrolled["machines"]
+    # A member whose etcd is unhealthy has been reported already.
+    unhealthy = {member.host for member in findings.members if member.state is not State.HEALTHY}
+    rows = [row for row in enrolled["machines"] if row["address"] not in unhealthy]
+    findings.problems += diagnosis.of_enrolled(rows if is_writable else ())
+    listed = (_get(client, findings, "cluster/grants") or {}).get("grants", ())
+    findings.problems += diagnosis.of_grants(_ineffective_grants(listed))
+    findings.open_claims = any(problem.kind == "group-claims" for problem in findings.problems)
+
+
+def _get(client: Client, findings: _Health, path: str) -> Json | None:
+    return _attempt(findings, path, lambda: client.call("GET", path, wait=_READ_S))
+
+
+def _attempt(findings: _Health, what: str, call: Callable[[], _T]) -> _T | None:
+    try:
+        return call()
+    except ApiError as error:
+        # A route that cannot be read is a critical problem, with two exceptions. A 404 only
+        # means that this server lacks the route. And if a critical problem is known already,
+        # that is the likely cause, and says more.
+        if error.code != _NOT_FOUND and findings.is_good:
+            message = f"cannot read {what}: {error.message}"
+            hint = "see `journalctl -u fleet`"
+            findings.problems.append(Problem("unreadable", message, hint, "critical"))
+        return None
 
 
 def _older_schedulers(findings: _Health) -> list[str]:
@@ -381,8 +388,14 @@ def _row(member: EtcdMember) -> list[str]:
 
 def _summary(findings: _Health) -> Iterator[tuple[str, str]]:
     """Yield each line's name and text. An empty text means that it is unknown."""
+    yield from _etcd_summary(findings)
+    yield from _fleet_summary(findings)
+    if findings.secure is not False:
+        yield from _security_summary(findings)
+
+
+def _etcd_summary(findings: _Health) -> Iterator[tuple[str, str]]:
     voters = _voters(findings)
-    facts = findings.facts
     has_quorum = diagnosis.has_quorum(voters)
     fullest = diagnosis.fullest_of(findings.members)
     healthy = sum(member.state is State.HEALTHY for member in voters)
@@ -390,6 +403,10 @@ def _summary(findings: _Health) -> Iterator[tuple[str, str]]:
     yield "Quorum", f"{'yes' if has_quorum else 'NO'}: {tally}" if voters else ""
     yield "Alarms", ", ".join(diagnosis.alarms(findings.members)) or ("none" if has_quorum else "")
     yield "Space", diagnosis.describe_space(fullest) if fullest else ""
+
+
+def _fleet_summary(findings: _Health) -> Iterator[tuple[str, str]]:
+    facts = findings.facts
     addresses = {machine["id"]: machine.get("primaryIP", "") for machine in findings.machines or ()}
     if leader := facts.get("scheduler"):
         yield "Scheduler", machine_label(leader, addresses.get(leader, ""))
@@ -399,8 +416,10 @@ def _summary(findings: _Health) -> Iterator[tuple[str, str]]:
     if findings.enrolled is None and findings.machines is not None:
         states["up"] = len(findings.machines)
     yield "Machines", ", ".join(f"{number} {state}" for state, number in states.most_common())
-    if findings.secure is False:
-        return
+
+
+def _security_summary(findings: _Health) -> Iterator[tuple[str, str]]:
+    facts = findings.facts
     expiries = []
     if next_expiry := _next_expiry(findings):
         expiries.append(f"the next machine's expires on {next_expiry[:10]}")

@@ -1,6 +1,7 @@
 """The API's description of groups and their machines. It contains no config and no digest.
 
-A revision without a `digest` removes the group's config.
+A revision without a `digest` removes the group's config. A *layer* is one group's revision on a
+machine, which has one layer for each group whose config it runs.
 """
 
 from __future__ import annotations
@@ -78,7 +79,17 @@ def status_json(
 
 
 def _group_json(history: History, machines: list[Json]) -> Json:
-    """Describe a group, given the descriptions of its machines. The group's state is one of:
+    return {
+        "group": history.group,
+        "state": _group_state(history, machines),
+        "revision": history.current.number if history.current else 0,
+        "revisions": list(map(revision_json, history.revisions)),
+        "machines": machines,
+    }
+
+
+def _group_state(history: History, machines: list[Json]) -> str:
+    """Return a group's state, given the descriptions of its machines. It is one of:
 
     absent       it has no revisions, and no machine runs a config of it
     kept         etcd has lost its revisions, but machines still run one
@@ -94,23 +105,15 @@ def _group_json(history: History, machines: list[Json]) -> Json:
     busy = not states.isdisjoint(_BUSY)
     is_on_a_machine = any(machine["revision"] for machine in machines)
     if not history.revisions:
-        state = "kept" if is_on_a_machine else "absent"
-    elif history.pending:
+        return "kept" if is_on_a_machine else "absent"
+    if history.pending:
         started = "current" in states or not history.pending.digest
-        state = "rolling out" if busy or started else "waiting"
-    elif history.revisions[-1].outcome is Outcome.FAILED:
-        state = "reverting" if busy else "failed"
-    elif not history.revisions[-1].digest and not is_on_a_machine:
-        state = "removed"
-    else:
-        state = "catching up" if busy else "applied"
-    return {
-        "group": history.group,
-        "state": state,
-        "revision": history.current.number if history.current else 0,
-        "revisions": list(map(revision_json, history.revisions)),
-        "machines": machines,
-    }
+        return "rolling out" if busy or started else "waiting"
+    if history.revisions[-1].outcome is Outcome.FAILED:
+        return "reverting" if busy else "failed"
+    if not history.revisions[-1].digest and not is_on_a_machine:
+        return "removed"
+    return "catching up" if busy else "applied"
 
 
 def _node_json(snapshot: Snapshot, history: History, node: Node, wanted: Iterable[Layer]) -> Json:
@@ -142,16 +145,7 @@ def _describe(
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
     if not (layer or node.belongs_to(history.group)):
-        # The machine's own metadata selects the group, but is not trusted, for one of two reasons:
-        # - `granted` is not None: this cluster never lets a worker's own metadata count.
-        # - The machine's join token had metadata, such as `role=web`. It may then only be in groups
-        #   that use a key in `assigned`, which the token or an administrator has set. So it can be
-        #   in `role=web,zone=a`, but not in `zone=a`.
-        if node.granted is not None:
-            command = f"fleetctl metadata set {node.id[:8]} {history.group}"
-            return "excluded", f"its join token does not name this group; to add it: {command}"
-        assigned = ", ".join(sorted(node.assigned))
-        return "excluded", f"its join token binds it to groups that name one of: {assigned}"
+        return "excluded", _why_excluded(node, history.group)
     if not node.live:
         return "down", failure
     undoing = last is not None and last.outcome is Outcome.FAILED
@@ -166,9 +160,26 @@ def _describe(
     # The machine has failed with the layers that it should have, and no new revision is to come.
     if snapshot.has_given_up(node) and not awaits(node, history):
         return "failed", status.detail
+    return _why_waiting(node)
+
+
+def _why_waiting(node: Node) -> tuple[str, str]:
     if node.unresponsive:
         return "postponed", "it did not respond"
-    return ("postponed", status.detail) if node.postponed else ("queued", "")
+    return ("postponed", node.status.detail) if node.postponed else ("queued", "")
+
+
+def _why_excluded(node: Node, group: str) -> str:
+    # The machine's own metadata selects the group, but is not trusted, for one of two reasons:
+    # - `granted` is not None: this cluster never lets a worker's own metadata count.
+    # - The machine's join token had metadata, such as `role=web`. It may then only be in groups
+    #   that use a key in `assigned`, which the token or an administrator has set. So it can be
+    #   in `role=web,zone=a`, but not in `zone=a`.
+    if node.granted is not None:
+        command = f"fleetctl metadata set {node.id[:8]} {group}"
+        return f"its join token does not name this group; to add it: {command}"
+    assigned = ", ".join(sorted(node.assigned))
+    return f"its join token binds it to groups that name one of: {assigned}"
 
 
 def _find(layers: Iterable[Layer], group: str) -> Layer | None:

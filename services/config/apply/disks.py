@@ -39,18 +39,8 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
 
     A filesystem that has a path is mounted there while files are written.
     """
-    before: list[Step] = []
     separate_var.check(desired, machine, refusals)
-    for disk in desired.disks:
-        volume = machine.volume(disk.device)
-        if volume is None:
-            refusals.append(f"{disk.device} does not exist on this machine")
-        elif volume.system:
-            before += _system_partitions(disk, volume, refusals)
-        elif steps := list(partition_steps(disk, volume, refusals)):
-            if disk.wipe or desired.arrays:
-                before.append(arrays.release(disk.device))
-            before += steps
+    before = _partition_disks(desired, machine, refusals)
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
     changes_partitions = any(step != _GROW_STATE for step in before)
@@ -58,23 +48,44 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
     before += _arrays(desired, machine, repartitioned, refusals)
     # A device that an earlier step creates cannot be examined yet; its own step does that.
     mapped = {path for array in desired.arrays for path in array.paths}
+
+    def is_new(device: str) -> bool:
+        return device in mapped or any(is_on(device, disk) for disk in repartitioned)
+
     before += mirrored_disk.steps(desired)
     if desired.state_volume:
         before.insert(0, ConfigureState(desired.state_volume))
     for luks in desired.volumes:
-        is_new = luks.device in mapped or any(is_on(luks.device, disk) for disk in repartitioned)
-        if not is_new and (reason := volumes.obstacle(luks, machine.volume(luks.device))):
+        reason = "" if is_new(luks.device) else volumes.obstacle(luks, machine.volume(luks.device))
+        if reason:
             refusals.append(reason)
         before.append(EnsureVolume(luks))
-    mapped |= {path for luks in desired.volumes for path in Luks.paths(luks.name)}
+    mapped.update(path for luks in desired.volumes for path in Luks.paths(luks.name))
     for filesystem in desired.filesystems:
         device = filesystem.device
-        if device in mapped or any(is_on(device, disk) for disk in repartitioned):
+        if is_new(device):
             before.append(EnsureFilesystem(filesystem))
         else:
             before += format_steps(filesystem, machine.volume(device), refusals)
     mounts = _temporary_mounts(desired)
     return DiskPlan((*before, *mounts.before), mounts.after)
+
+
+def _partition_disks(
+    desired: DesiredState, machine: MachineView, refusals: list[str]
+) -> list[Step]:
+    planned: list[Step] = []
+    for disk in desired.disks:
+        volume = machine.volume(disk.device)
+        if volume is None:
+            refusals.append(f"{disk.device} does not exist on this machine")
+        elif volume.system:
+            planned += _system_partitions(disk, volume, refusals)
+        elif steps := list(partition_steps(disk, volume, refusals)):
+            if disk.wipe or desired.arrays:
+                planned.append(arrays.release(disk.device))
+            planned += steps
+    return planned
 
 
 def _temporary_mounts(desired: DesiredState) -> DiskPlan:
@@ -146,6 +157,23 @@ def partition_steps(
     Only the partition table changes, so a partition that is recreated at the same offset keeps its
     data.
     """
+    steps, create = _partition_changes(disk, volume, refusals, sfdisk)
+    if create and volume.kind and not (volume.table or disk.wipe):
+        hint = "set `wipe_table` to replace it with partitions"
+        refusals.append(f"{disk.device} contains {volume.kind} {volume.label!r}; {hint}")
+    elif disk.wipe or (create and not volume.table):
+        script = "label: gpt\n" + "".join(create)
+        steps.append(Run((*sfdisk, "--wipe", "always", disk.device), stdin=script))
+    elif create:
+        steps.append(Run((*sfdisk, "--append", disk.device), stdin="".join(create)))
+    if steps:
+        yield from (*steps, _SETTLE)
+
+
+def _partition_changes(
+    disk: Disk, volume: Volume, refusals: list[str], sfdisk: tuple[str, ...]
+) -> tuple[list[Step], list[str]]:
+    """Return the steps that resize or delete partitions, and sfdisk's lines for the new ones."""
     present = {} if disk.wipe else {_partition_number(entry): entry for entry in volume.partitions}
     steps: list[Step] = []
     create: list[str] = []
@@ -166,16 +194,7 @@ def partition_steps(
         else:
             hint = "set `wipe_partition_entry` to replace it"
             refusals.append(f"partition {number} of {disk.device} does not match; {hint}")
-    if create and volume.kind and not (volume.table or disk.wipe):
-        hint = "set `wipe_table` to replace it with partitions"
-        refusals.append(f"{disk.device} contains {volume.kind} {volume.label!r}; {hint}")
-    elif disk.wipe or (create and not volume.table):
-        script = "label: gpt\n" + "".join(create)
-        steps.append(Run((*sfdisk, "--wipe", "always", disk.device), stdin=script))
-    elif create:
-        steps.append(Run((*sfdisk, "--append", disk.device), stdin="".join(create)))
-    if steps:
-        yield from (*steps, _SETTLE)
+    return steps, create
 
 
 def replaced(disk: Disk, volume: Volume) -> Iterator[tuple[int, str]]:
@@ -249,15 +268,23 @@ def format_steps(
     elif volume.kind == filesystem.kind and not _mismatch(filesystem, volume):
         return
     elif volume.kind or (volume.partitions and filesystem.kind != "none"):
-        found = f"{volume.kind} {volume.label!r}" if volume.kind else "partitions"
-        advice = "set `wipe_filesystem` to replace it"
-        if volume.kind == filesystem.kind:
-            found += f", {_mismatch(filesystem, volume)}"
-            advice = "correct the config to keep its data, or set `wipe_filesystem` to erase it"
-        refusals.append(f"{filesystem.device} contains {found}; {advice}")
+        refusals.append(_occupied(filesystem, volume))
         return
-    if filesystem.kind == "none":
-        return
+    if filesystem.kind != "none":
+        yield _mkfs(filesystem)
+
+
+def _occupied(filesystem: Filesystem, volume: Volume) -> str:
+    """Return the refusal for a device that has other data."""
+    found = f"{volume.kind} {volume.label!r}" if volume.kind else "partitions"
+    advice = "set `wipe_filesystem` to replace it"
+    if volume.kind == filesystem.kind:
+        found += f", {_mismatch(filesystem, volume)}"
+        advice = "correct the config to keep its data, or set `wipe_filesystem` to erase it"
+    return f"{filesystem.device} contains {found}; {advice}"
+
+
+def _mkfs(filesystem: Filesystem) -> Run:
     program, label_option, uuid_option, flags = {
         "ext4": ("mkfs.ext4", "-L", "-U", ("-q", "-F")),
         "btrfs": ("mkfs.btrfs", "-L", "-U", ("--quiet", "--force")),
@@ -271,7 +298,7 @@ def format_steps(
     if filesystem.uuid:
         prefix = "uuid=" if filesystem.kind == "xfs" else ""
         argv += [uuid_option, prefix + _canonical_uuid(filesystem.kind, filesystem.uuid)]
-    yield Run((*argv, filesystem.device))
+    return Run((*argv, filesystem.device))
 
 
 def _mismatch(filesystem: Filesystem, volume: Volume) -> str:

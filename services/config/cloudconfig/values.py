@@ -152,40 +152,48 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
     record = Record(node.line)
     for entry in node.entries:
         name = entry.key.replace("-", "_")
-        if (key := keys.get(name)) is None:
-            report.budget.unknown_keys.spend(line=entry.line)
-            record.unclear_fields[name] = DroppedKey(
-                f'"{name}" is not understood', intended(name, keys)
-            )
-            advice = hint(name, keys)
-            if isinstance(entry.value, Scalar):
-                record.unknown[name] = entry.value
-            else:
-                advice = _with_detail("everything under it is ignored", advice)
-            report.warning(entry.line, _with_detail(f'unrecognized key "{name}"', advice))
-            continue
-        record.lines.setdefault(name, entry.line)
-        if key.deprecated:
-            text = f'deprecated key "{name}" ({key.deprecated})'
-            target = report.validate_only if key.supported else report.findings
-            target.append(Finding(Level.WARNING, entry.line, text))
-        if isinstance(entry.value, Scalar) and entry.value.null:
-            if key.type not in ("any", "strings"):
-                text = f'incorrect type for "{name}" (want {key.type})'
-                report.validate_only.append(Finding(Level.WARNING, entry.line, text))
-            continue
-        value = _value(entry.value, name, entry.line, key, report)
-        if value is None or _lost_items(entry.value, value):
-            record.unclear_fields[name] = DroppedKey(f'the value of "{name}" is not valid', name)
-        if value is None:
-            continue
-        if name in record.values:
-            report.budget.unknown_keys.spend(line=entry.line)
-            record.duplicates.add(name)
-            value = _merged(record.values[name], value)
-            report.remark(entry.line, f'duplicate key "{name}"')
-        record.values[name] = value
+        if name in keys:
+            _add_known(record, name, entry, keys[name], report)
+        else:
+            _add_unknown(record, name, entry, keys, report)
     return record
+
+
+def _add_unknown(
+    record: Record, name: str, entry: yamltext.Entry, keys: Mapping[str, Key], report: Report
+) -> None:
+    report.budget.unknown_keys.spend(line=entry.line)
+    record.unclear_fields[name] = DroppedKey(f'"{name}" is not understood', intended(name, keys))
+    advice = hint(name, keys)
+    if isinstance(entry.value, Scalar):
+        record.unknown[name] = entry.value
+    else:
+        advice = _with_detail("everything under it is ignored", advice)
+    report.warning(entry.line, _with_detail(f'unrecognized key "{name}"', advice))
+
+
+def _add_known(record: Record, name: str, entry: yamltext.Entry, key: Key, report: Report) -> None:
+    record.lines.setdefault(name, entry.line)
+    if key.deprecated:
+        text = f'deprecated key "{name}" ({key.deprecated})'
+        target = report.validate_only if key.supported else report.findings
+        target.append(Finding(Level.WARNING, entry.line, text))
+    if isinstance(entry.value, Scalar) and entry.value.null:
+        if key.type not in ("any", "strings"):
+            text = f'incorrect type for "{name}" (want {key.type})'
+            report.validate_only.append(Finding(Level.WARNING, entry.line, text))
+        return
+    value = _value(entry.value, name, entry.line, key, report)
+    if value is None or _lost_items(entry.value, value):
+        record.unclear_fields[name] = DroppedKey(f'the value of "{name}" is not valid', name)
+    if value is None:
+        return
+    if name in record.values:
+        report.budget.unknown_keys.spend(line=entry.line)
+        record.duplicates.add(name)
+        value = _merged(record.values[name], value)
+        report.remark(entry.line, f'duplicate key "{name}"')
+    record.values[name] = value
 
 
 def _lost_items(node: Node, value: Value) -> bool:
@@ -227,6 +235,10 @@ def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value 
         return _list(node, name, line, key, report)
     if key.type == "struct" and isinstance(node, yamltext.Mapping):
         return _record(node, key.keys, report)
+    return _single_value(node, name, line, key, report)
+
+
+def _single_value(node: Node, name: str, line: int, key: Key, report: Report) -> Value | None:
     value: Value | None = None
     interpretation = ""
     if isinstance(node, Scalar):

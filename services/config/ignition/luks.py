@@ -2,6 +2,9 @@
 
 A volume on the root partition of Fedora CoreOS or Flatcar stands for an encrypted STATE. Its file
 system entry is not needed, because STATE always has its own ext4.
+
+Clevis unlocks a volume without a password. A *pin* is one of its methods: `tpm2`, `tang` (a key
+server), or `sss`, which needs a threshold of other pins.
 """
 
 from __future__ import annotations
@@ -67,8 +70,6 @@ def enrolling_units(tree: Object) -> list[Object]:
 
 def check_rules(value: Object, path: Path, _version: object, report: Report) -> None:
     """Apply Ignition's own rules to a volume."""
-    clevis = value.get("clevis", {})
-    custom = clevis.get("custom", {})
     device = value.get("device", "")
     if "/" in value.get("name", ""):
         report.error((*path, "name"), "device names cannot contain slashes")
@@ -79,20 +80,33 @@ def check_rules(value: Object, path: Path, _version: object, report: Report) -> 
     if len(value.get("label", "").encode()) > _MAX_LABEL_BYTES:
         text = f"luks device labels cannot be longer than {_MAX_LABEL_BYTES} characters"
         report.error((*path, "label"), text)
+    _check_clevis(value.get("clevis", {}), (*path, "clevis"), report)
+
+
+def _check_clevis(clevis: Object, path: Path, report: Report) -> None:
+    custom = clevis.get("custom", {})
     if custom.get("pin") and any(clevis.get(key) for key in ("tang", "tpm2", "threshold")):
         text = "cannot use custom clevis config with tpm2, tang, or threshold"
-        report.error((*path, "clevis"), text)
+        report.error(path, text)
     if any(custom.values()):
         for key in ("pin", "config"):
             if not custom.get(key):
-                report.error((*path, "clevis", "custom"), f"missing required custom clevis {key}")
+                report.error((*path, "custom"), f"missing required custom clevis {key}")
     for index, server in enumerate(clevis.get("tang", ())):
         for text in _tang_problems(server):
-            report.error((*path, "clevis", "tang", index), text)
+            report.error((*path, "tang", index), text)
 
 
 def check_limits(tree: Object, report: Report) -> None:
     """Report what this image cannot do with the volumes of a config."""
+    _check_volumes(tree, report)
+    _check_state_filesystems(tree, report)
+    for unit in enrolling_units(tree):
+        text = f"{unit.get('name')} is left out: STATE is bound to the TPM without it"
+        report.warn(("systemd", "units", tree["systemd"]["units"].index(unit)), text)
+
+
+def _check_volumes(tree: Object, report: Report) -> None:
     states = state_entries(tree)
     for index, entry in enumerate(tree.get("storage", {}).get("luks", ())):
         path: Path = ("storage", "luks", index)
@@ -108,6 +122,9 @@ def check_limits(tree: Object, report: Report) -> None:
             report.error((*path, "device"), "the config encrypts STATE twice")
         if pins.get("bank", "sha256") != "sha256":
             report.warn((*path, "clevis"), "pcr_bank has no effect: the SHA-256 bank is used")
+
+
+def _check_state_filesystems(tree: Object, report: Report) -> None:
     for index, entry in enumerate(tree.get("storage", {}).get("filesystems", ())):
         if entry not in state_filesystems(tree):
             continue
@@ -119,9 +136,6 @@ def check_limits(tree: Object, report: Report) -> None:
         for key in ignored:
             text = f"{key} has no effect: STATE always has its own ext4 file system"
             report.warn(("storage", "filesystems", index, key), text)
-    for unit in enrolling_units(tree):
-        text = f"{unit.get('name')} is left out: STATE is bound to the TPM without it"
-        report.warn(("systemd", "units", tree["systemd"]["units"].index(unit)), text)
 
 
 def convert(entry: Object, transport: Transport) -> Luks:
@@ -224,6 +238,23 @@ def _pins(clevis: Object) -> Object:
     return pins
 
 
+def _tang_server(config: Object) -> Object:
+    server = {"url": config["url"], "thumbprint": str(config.get("thp", ""))}
+    if "adv" in config:
+        server["advertisement"] = json.dumps(config["adv"])
+    if problem := next(_tang_problems(server), ""):
+        raise ValueError(problem)
+    return server
+
+
+def _pcr_ids(config: Object) -> str:
+    ids = config.get("pcr_ids", "")
+    pcrs = (",".join(map(str, ids)) if isinstance(ids, list) else str(ids)).replace(" ", "")
+    if not _PCRS.fullmatch(pcrs):
+        raise ValueError("pcr_ids must be numbers from 0 to 23, separated by commas")
+    return pcrs
+
+
 def _add_pin(pins: dict[str, Any], pin: str, config: Object) -> None:
     """Add a Clevis pin to `pins`. `sss` nests others: {"t": 1, "pins": {"tpm2": {}}}."""
     if pin not in _PIN_KEYS:
@@ -231,19 +262,11 @@ def _add_pin(pins: dict[str, Any], pin: str, config: Object) -> None:
     if unknown := sorted(config.keys() - _PIN_KEYS[pin]):
         raise ValueError(f"{pin} takes {', '.join(sorted(_PIN_KEYS[pin]))}, not {unknown[0]}")
     if pin == "tang":
-        server = {"url": config["url"], "thumbprint": str(config.get("thp", ""))}
-        if "adv" in config:
-            server["advertisement"] = json.dumps(config["adv"])
-        if problem := next(_tang_problems(server), ""):
-            raise ValueError(problem)
-        pins["tang"].append(server)
+        pins["tang"].append(_tang_server(config))
     elif (pin == "tpm2" and "tpm2" in pins) or (pin == "sss" and "threshold" in pins):
         raise ValueError(f"{pin} can be used only once")
     elif pin == "tpm2":
-        ids = config.get("pcr_ids", "")
-        pcrs = (",".join(map(str, ids)) if isinstance(ids, list) else str(ids)).replace(" ", "")
-        if not _PCRS.fullmatch(pcrs):
-            raise ValueError("pcr_ids must be numbers from 0 to 23, separated by commas")
+        pcrs = _pcr_ids(config)
         pins |= {"tpm2": True, "pcrs": pcrs, "bank": config.get("pcr_bank", "sha256")}
     else:
         pins["threshold"] = int(config["t"])

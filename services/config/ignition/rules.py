@@ -139,31 +139,48 @@ def _parents(path: str) -> Iterator[str]:
 
 
 def _check_storage(value: Object, path: Path, version: Version, report: Report) -> None:
-    link_paths = {link.get("path", "") for link in value.get("links", ())}
-    directories = {entry.get("path") for entry in value.get("directories", ())}
-    if link_paths and version >= (3, 0):
-        for place, node in _nodes(value, path):
-            parents = _parents(node.get("path", ""))
-            if through := next((parent for parent in parents if parent in link_paths), ""):
-                list_name = str(place[-2])
-                kind = {"directories": "directory", "files": "file", "links": "link"}[list_name]
-                report.error(place, f"{kind} path includes link in config: {through}")
-    for index, link in enumerate(value.get("links", ())):
-        if link.get("hard"):
-            if link.get("target") in directories:
-                report.error((*path, "links", index), "hard link target is a directory")
-            if link.get("user") or link.get("group"):
-                report.warn((*path, "links", index), "user/group ignored for hard link")
-    disks = {disk.get("device"): disk for disk in value.get("disks", ())}
-    for index, filesystem in enumerate(value.get("filesystems", ())):
-        if disk := disks.get(filesystem.get("device")):
-            place = (*path, "filesystems", index, "device")
-            if disk.get("partitions"):
-                report.warn(place, "filesystem overwrites partitioned device")
-            elif disk.get("wipeTable") and not filesystem.get("wipeFilesystem"):
-                report.warn(
-                    place, "device matches disk with wipeTable enabled; filesystem will be wiped"
-                )
+    if version >= (3, 0):
+        _check_paths_through_links(value, path, report)
+    _check_hard_links(value, path, report)
+    _check_filesystems_on_disks(value, path, report)
+
+
+def _check_paths_through_links(storage: Object, path: Path, report: Report) -> None:
+    link_paths = {link.get("path", "") for link in storage.get("links", ())}
+    if not link_paths:
+        return
+    for place, node in _nodes(storage, path):
+        parents = _parents(node.get("path", ""))
+        if through := next((parent for parent in parents if parent in link_paths), ""):
+            list_name = str(place[-2])
+            kind = {"directories": "directory", "files": "file", "links": "link"}[list_name]
+            report.error(place, f"{kind} path includes link in config: {through}")
+
+
+def _check_hard_links(storage: Object, path: Path, report: Report) -> None:
+    directories = {entry.get("path") for entry in storage.get("directories", ())}
+    for index, link in enumerate(storage.get("links", ())):
+        if not link.get("hard"):
+            continue
+        if link.get("target") in directories:
+            report.error((*path, "links", index), "hard link target is a directory")
+        if link.get("user") or link.get("group"):
+            report.warn((*path, "links", index), "user/group ignored for hard link")
+
+
+def _check_filesystems_on_disks(storage: Object, path: Path, report: Report) -> None:
+    disks = {disk.get("device"): disk for disk in storage.get("disks", ())}
+    for index, filesystem in enumerate(storage.get("filesystems", ())):
+        disk = disks.get(filesystem.get("device"))
+        if not disk:
+            continue
+        place = (*path, "filesystems", index, "device")
+        if disk.get("partitions"):
+            report.warn(place, "filesystem overwrites partitioned device")
+        elif disk.get("wipeTable") and not filesystem.get("wipeFilesystem"):
+            report.warn(
+                place, "device matches disk with wipeTable enabled; filesystem will be wiped"
+            )
 
 
 def check_decimal_modes(tree: Object, report: Report) -> None:

@@ -7,7 +7,7 @@ messages suggest alternatives.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from services.config import ssh_keys, writable_paths
@@ -19,6 +19,8 @@ from services.lib.release import flavors
 from services.lib.systemd import unit_file
 
 Object = Mapping[str, Any]
+_Limits = Mapping[tuple[str, str], Callable[[Any], str]]
+"""For a type and a key, the function that says why a value is not supported, or returns ""."""
 
 _OWN_LABELS = frozenset({"ESP", "OEM", "ROOT-A", "ROOT-B", "STATE"})
 _SYSTEM_NAMES = frozenset(
@@ -37,7 +39,7 @@ _TOO_LATE_FOR_DRIVERS = (
     "such as modprobe.blacklist=NAME or NAME.OPTION=VALUE"
 )
 
-_METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
+_METAL_ONLY: _Limits = {
     ("Filesystem", "format"): lambda kind: {
         "btrfs": "no btrfs in this image: use ext4, or the metal flavor",
         "xfs": "no mkfs.xfs in this image: use ext4, a mount unit for a disk that already has XFS, "
@@ -79,7 +81,7 @@ def _device(device: str) -> str:
     return f"{device}: {_SYSTEM_DISK}" if system else ""
 
 
-_LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
+_LIMITS: _Limits = {
     ("Directory", "path"): lambda path: (
         "" if writable_paths.is_standard_directory(path) else _path(path)
     ),
@@ -113,18 +115,12 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
     is_metal = flavors.of_command_line(cmdline) == flavors.METAL
     mirrored_disk.check(tree, is_metal, report)
     limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
-    # The modules above have checked these entries, to which the general limits do not apply.
-    checked = [*luks.state_entries(tree), *luks.state_filesystems(tree), *kernel.addon_files(tree)]
-    checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
-    checked += mirrored_disk.entries(tree)
+    checked = _checked_elsewhere(tree)
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
         if value in checked:
             continue
-        for key, item in value.items():
-            is_mirror = key == "raid" and all(array in checked for array in item)
-            limit = None if is_mirror else limits.get((kind, key))
-            problem = limit(item) if limit else ""
-            if problem and not _is_created_by_config(item, created_labels):
+        for key, problem in _exceeded_limits(kind, value, limits, checked):
+            if not _is_created_by_config(value[key], created_labels):
                 report.error((*path, key), problem)
         if kind == "File":
             _check_file(value, path, report, has_modules=is_metal)
@@ -136,6 +132,29 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
                 report.error((*path, "name"), problem)
         elif kind == "Disk" and value.get("device") == BOOT_DISK:
             system_disk.check_disk(convert_disk(value), path, report)
+
+
+def _checked_elsewhere(tree: Object) -> list[Object]:
+    """Return the entries that other modules check, and to which the general limits do not apply."""
+    checked: list[Object] = [
+        *luks.state_entries(tree),
+        *luks.state_filesystems(tree),
+        *kernel.addon_files(tree),
+    ]
+    checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
+    checked += mirrored_disk.entries(tree)
+    return checked
+
+
+def _exceeded_limits(
+    kind: str, value: Object, limits: _Limits, checked: list[Object]
+) -> Iterator[tuple[str, str]]:
+    """Yield each key of an object whose value is not supported, with the problem."""
+    for key, item in value.items():
+        is_mirror = key == "raid" and all(array in checked for array in item)
+        limit = None if is_mirror else limits.get((kind, key))
+        if limit and (problem := limit(item)):
+            yield key, problem
 
 
 def _check_file(value: Object, path: Path, report: Report, *, has_modules: bool) -> None:

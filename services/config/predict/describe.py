@@ -20,6 +20,23 @@ def summary(desired: DesiredState, source: str = "") -> str:
 
     `source` is the config's text. Generated files and units count only if it names them.
     """
+    parts = [f"hostname {desired.hostname}"] if desired.hostname else []
+    parts += ["kernel arguments"] if desired.kernel else []
+    parts += ["mirrored system disk"] if desired.mirror else []
+    parts += ["encrypted STATE"] if desired.state_volume else []
+    parts += [counted(number, noun) for noun, number in _counts(desired, source).items() if number]
+    if any(item.path == services.UPDATE_CONF for item in desired.env_files):
+        parts.append("update settings")
+    parts += dict.fromkeys(script.name for script in desired.scripts)
+    if desired.script is not None:
+        parts.append("a script")
+    if not parts and desired.files:
+        parts.append(", ".join(file.path for file in desired.files))
+    when = "on the first boot" if desired.first_boot_only else "on every boot"
+    return f"applied {when}: {', '.join(parts) or 'nothing'}"
+
+
+def _counts(desired: DesiredState, source: str) -> dict[str, int]:
     generated = {FROM_IGNITION}
     if not desired.first_boot_only:
         generated |= {path for path in ("/etc/hosts", *services.FILES) if path not in source}
@@ -27,7 +44,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
         file.path for file in desired.files if not file.path.startswith((f"{SCRIPTS}/", TRANSLATED))
     }
     implied = {name for name in services.IMPLIED_UNITS if name.partition(".")[0] not in source}
-    counts = {
+    return {
         "user": len({user.name for user in desired.users if not user.keys_only}),
         "group": len({group.name for group in desired.groups}),
         "password": len({entry.user for entry in desired.passwords if entry.secret}),
@@ -40,20 +57,6 @@ def summary(desired: DesiredState, source: str = "") -> str:
         "link": len(desired.links),
         "unit": len({unit.name for unit in desired.units} - implied),
     }
-    parts = [f"hostname {desired.hostname}"] if desired.hostname else []
-    parts += ["kernel arguments"] if desired.kernel else []
-    parts += ["mirrored system disk"] if desired.mirror else []
-    parts += ["encrypted STATE"] if desired.state_volume else []
-    parts += [counted(number, noun) for noun, number in counts.items() if number]
-    if any(item.path == services.UPDATE_CONF for item in desired.env_files):
-        parts.append("update settings")
-    parts += dict.fromkeys(script.name for script in desired.scripts)
-    if desired.script is not None:
-        parts.append("a script")
-    if not parts and desired.files:
-        parts.append(", ".join(file.path for file in desired.files))
-    when = "on the first boot" if desired.first_boot_only else "on every boot"
-    return f"applied {when}: {', '.join(parts) or 'nothing'}"
 
 
 def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
@@ -85,20 +88,13 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
         fields = _pick(item, "name enabled masked runtime command")
         return {**fields, "content": text(item.content), "drop_ins": drop_ins}
 
-    kernel_arguments = None
-    if desired.kernel:
-        kernel_arguments = {
-            "should_exist": list(desired.kernel.wanted),
-            "should_not_exist": list(desired.kernel.unwanted),
-            "addons": [name for name, _ in desired.kernel.addons],
-        }
     return {
         **_pick(desired, "first_boot_only hostname"),
         "users": [_user(user) for user in desired.users],
         "groups": [_pick(group, "name gid system exists members") for group in desired.groups],
         "passwords": [_pick(entry, "user locked expired") for entry in desired.passwords],
         "disks": [asdict(disk) for disk in desired.disks],
-        "kernel_arguments": kernel_arguments,
+        "kernel_arguments": _kernel_arguments(desired),
         "arrays": [asdict(array) for array in desired.arrays],
         "volumes": [_volume(volume) for volume in desired.volumes],
         "state_volume": _volume(desired.state_volume) if desired.state_volume else None,
@@ -120,6 +116,16 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
             for script in desired.scripts
         ],
         "script": text(desired.script),
+    }
+
+
+def _kernel_arguments(desired: DesiredState) -> dict[str, Any] | None:
+    if not desired.kernel:
+        return None
+    return {
+        "should_exist": list(desired.kernel.wanted),
+        "should_not_exist": list(desired.kernel.unwanted),
+        "addons": [name for name, _ in desired.kernel.addons],
     }
 
 

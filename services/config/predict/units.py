@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from services.config import spelling
@@ -72,6 +72,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's units, apart from their commands and mounts."""
     own = list(own_files(setup))
     yield from _missing(setup, own)
+    yield from _stopped_but_missing(setup)
     known = directives.by_section(setup.machine) if own else {}
     for file in own:
         yield from _syntax(file, known)
@@ -111,24 +112,30 @@ def _missing(setup: ProvisionedMachine, own: list[OwnFile]) -> Iterator[Notice]:
             if alternative := _ALTERNATIVES.get(name.rpartition(".")[0]):
                 advice = f": {alternative}"
             yield Notice(f"{name} does not exist on this system{advice}", (name,))
-    for name in intent.stopped:
+
+
+def _stopped_but_missing(setup: ProvisionedMachine) -> Iterator[Notice]:
+    for name in setup.intent.stopped:
         if name in MISSPELLED:
             yield Notice(
                 f"{name} does not exist on this system: read as {MISSPELLED[name]}", (name,)
             )
             continue
-        paths = (f"{directory}/{name}" for directory in setup.units.directories)
-        has_file = any(
-            setup.machine.resolve(p) != "/dev/null" and setup.machine.node(p) for p in paths
-        )
-        if has_file or "@" in name or name in _SETTINGS_ONLY or setup.extension_may_have(name):
-            continue
-        if setup.units.is_generated(name) or setup.machine.node(f"/usr/lib/systemd/system/{name}"):
+        if _can_be_turned_off(name, setup):
             continue
         suggestion = _suggestion(name, setup.units)
         text = f"{name} does not exist on this system, so turning it off has no effect"
         level = Level.WARNING if suggestion else Level.INFO
         yield Notice(text + did_you_mean(suggestion), (name,), level)
+
+
+def _can_be_turned_off(name: str, setup: ProvisionedMachine) -> bool:
+    machine = setup.machine
+    paths = (f"{directory}/{name}" for directory in setup.units.directories)
+    has_file = any(machine.resolve(p) != "/dev/null" and machine.node(p) for p in paths)
+    if has_file or "@" in name or name in _SETTINGS_ONLY or setup.extension_may_have(name):
+        return True
+    return bool(setup.units.is_generated(name) or machine.node(f"/usr/lib/systemd/system/{name}"))
 
 
 def _syntax(file: OwnFile, known: dict[str, set[str]]) -> Iterator[Notice]:
@@ -156,15 +163,20 @@ def _syntax(file: OwnFile, known: dict[str, set[str]]) -> Iterator[Notice]:
             and entry.section in sections
             and entry.key not in known.get(entry.section, ())
         ):
-            homes = [section for section in sections if entry.key in known.get(section, ())]
-            if not re.fullmatch(r"\w+", entry.key):
-                text = f"{ignored} a stray line: end the line before it with a backslash"
-            elif homes:
-                text = f"{ignored} {entry.key}= in [{entry.section}]: it belongs in [{homes[0]}]"
-            else:
-                advice = did_you_mean(spelling.closest(entry.key, known.get(entry.section, ())))
-                text = f"{ignored} the unknown setting {entry.key}={advice}"
+            text = f"{ignored} {_unknown_setting(entry, sections, known)}"
             yield file.notice(text, entry.key)
+
+
+def _unknown_setting(
+    entry: unit_file.UnitFileLine, sections: Collection[str], known: dict[str, set[str]]
+) -> str:
+    """Describe a setting that its section does not have, with advice."""
+    if not re.fullmatch(r"\w+", entry.key):
+        return "a stray line: end the line before it with a backslash"
+    if homes := [section for section in sections if entry.key in known.get(section, ())]:
+        return f"{entry.key}= in [{entry.section}]: it belongs in [{homes[0]}]"
+    advice = did_you_mean(spelling.closest(entry.key, known.get(entry.section, ())))
+    return f"the unknown setting {entry.key}={advice}"
 
 
 def _dependencies(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
@@ -178,28 +190,38 @@ def _dependencies(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
                 yield file.notice(
                     f"{file.unit} cannot start: it needs {name}, which is masked", name
                 )
-            if not _is_absent(name, setup):
-                continue
-            suggestion = _suggestion(name, setup.units)
-            advice = did_you_mean(suggestion)
-            if not is_valid_name(name):
-                if not is_install:
-                    text = f"{file.unit}: systemd ignores {entry.key}={name}, which is no unit name"
-                    yield file.notice(text + advice, name)
-            elif entry.key in _REQUIRED:
-                text = f"{file.unit} cannot start: it needs {name}, which does not exist"
-                yield file.notice(text + advice, name)
-            elif suggestion or is_install:
-                text = f"{file.unit}: {entry.key}={name} has no effect, as that unit does not exist"
-                yield file.notice(text + advice, name)
+            if _is_absent(name, setup):
+                yield from _absent_dependency(file, entry, name, setup.units)
+
+
+def _absent_dependency(
+    file: OwnFile, entry: unit_file.UnitFileLine, name: str, units: UnitFiles
+) -> Iterator[Notice]:
+    is_install = entry.section == "Install"
+    suggestion = _suggestion(name, units)
+    advice = did_you_mean(suggestion)
+    if not is_valid_name(name):
+        if not is_install:
+            text = f"{file.unit}: systemd ignores {entry.key}={name}, which is no unit name"
+            yield file.notice(text + advice, name)
+    elif entry.key in _REQUIRED:
+        text = f"{file.unit} cannot start: it needs {name}, which does not exist"
+        yield file.notice(text + advice, name)
+    elif suggestion or is_install:
+        text = f"{file.unit}: {entry.key}={name} has no effect, as that unit does not exist"
+        yield file.notice(text + advice, name)
 
 
 def _activation(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the reasons why a unit with its own unit file does not run anything."""
+    yield from _start_commands(file, setup.units)
+    yield from _activated_unit(file, setup)
+    yield from _never_started(file, setup)
+
+
+def _start_commands(file: OwnFile, units: UnitFiles) -> Iterator[Notice]:
     name = file.unit
-    units = setup.units
-    intent = setup.intent
-    stem, _, kind = name.rpartition(".")
+    kind = name.rpartition(".")[2]
     if kind == "service" and not any(
         units.values(name, section, key)
         for section, key in (
@@ -212,14 +234,28 @@ def _activation(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     starts = units.values(name, "Service", "ExecStart")
     if len(starts) > 1 and units.values(name, "Service", "Type")[-1:] != ["oneshot"]:
         yield file.notice(f"{name} cannot start: more than one ExecStart= requires Type=oneshot")
-    if kind in ("timer", "path", "socket"):
-        section = kind.capitalize()
-        named = units.values(name, section, "Service" if kind == "socket" else "Unit")
-        accepts = units.values(name, section, "Accept")[-1:] in (["yes"], ["true"], ["1"], ["on"])
-        default_target = f"{stem}@.service" if accepts else f"{stem}.service"
-        target = named[-1] if named else default_target
-        if _is_absent(target, setup):
-            yield file.notice(f"{name} cannot start: it activates {target}, which does not exist")
+
+
+def _activated_unit(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
+    name = file.unit
+    units = setup.units
+    stem, _, kind = name.rpartition(".")
+    if kind not in ("timer", "path", "socket"):
+        return
+    section = kind.capitalize()
+    named = units.values(name, section, "Service" if kind == "socket" else "Unit")
+    accepts = units.values(name, section, "Accept")[-1:] in (["yes"], ["true"], ["1"], ["on"])
+    default_target = f"{stem}@.service" if accepts else f"{stem}.service"
+    target = named[-1] if named else default_target
+    if _is_absent(target, setup):
+        yield file.notice(f"{name} cannot start: it activates {target}, which does not exist")
+
+
+def _never_started(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
+    name = file.unit
+    units = setup.units
+    intent = setup.intent
+    stem, _, kind = name.rpartition(".")
     has_install = any(entry.section == "Install" and entry.key for entry in file.entries)
     is_used = (
         name in (*intent.started, *intent.stopped)

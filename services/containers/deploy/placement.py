@@ -74,13 +74,7 @@ def choose_instances(
     host and ports. If both have web-1, the file's host and ports win. New instances fill up the
     count. An instance that is new, or whose host is not among the `sites`, gets an empty `on`.
     """
-    known = {
-        instance.id: instance for instance in deployed if instance.id.startswith(wanted.id_prefix)
-    }
-    for instance in wanted.instances:
-        old = known.get(instance.id, instance)
-        on = instance.on if instance.on in sites else old.on
-        known[instance.id] = replace(instance, on=on, ports=instance.ports or old.ports)
+    known = _known_instances(wanted, deployed, sites)
     listed = {instance.id for instance in wanted.instances}
     kept: dict[str, list[Instance]] = {}
     for name, component in wanted.components.items():
@@ -99,17 +93,7 @@ def choose_instances(
             key=lambda instance: (not instance.on, instance.id not in listed, _rank(instance))
         )
         kept[name] = candidates[: component.count]
-    taken = {instance.id for instances in kept.values() for instance in instances}
-    chosen: list[Instance] = []
-    for name, component in wanted.components.items():
-        free = (identifier for identifier in _ids(wanted, name) if identifier not in taken)
-        added = [
-            Instance(instance_id, name)
-            for instance_id in islice(free, component.count - len(kept[name]))
-        ]
-        taken.update(instance.id for instance in added)
-        chosen += sorted(kept[name] + added, key=_rank)
-    return replace(wanted, instances=tuple(chosen))
+    return replace(wanted, instances=tuple(_filled_up(wanted, kept)))
 
 
 def assign_hosts(
@@ -120,18 +104,10 @@ def assign_hosts(
     deployed: Sequence[Instance] = (),
 ) -> Description:
     """Give every instance a host. `moves` has the hosts that the user has chosen, by instance."""
-    if unknown := moves.keys() - {instance.id for instance in wanted.instances}:
-        names = ", ".join(instance.id for instance in wanted.instances)
-        raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
+    _check_moves(wanted, moves)
     host_of = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
     was_on = {instance.id: instance.on for instance in deployed}
-    # The group of each instance that must share its host with another instance.
-    tied = {
-        name: group
-        for group in groups
-        if len(group.ids) > 1 and not group.is_split
-        for name in group.ids
-    }
+    tied = _tied(groups)
     for group in groups:
         if group.is_split:  # Its instances stay apart. Only those without a host go to the data.
             host_of |= {name: group.data_host for name in group.ids if not host_of[name]}
@@ -278,6 +254,35 @@ def _port_hint(wanted: Description, component: str, port: int) -> str:
     return f"give {component} another External port, or 0"
 
 
+def _known_instances(
+    wanted: Description, deployed: Sequence[Instance], sites: Mapping[str, Site]
+) -> dict[str, Instance]:
+    """Return the deployed and the listed instances by ID. A listed host or port wins."""
+    known = {
+        instance.id: instance for instance in deployed if instance.id.startswith(wanted.id_prefix)
+    }
+    for instance in wanted.instances:
+        old = known.get(instance.id, instance)
+        on = instance.on if instance.on in sites else old.on
+        known[instance.id] = replace(instance, on=on, ports=instance.ports or old.ports)
+    return known
+
+
+def _filled_up(wanted: Description, kept: Mapping[str, list[Instance]]) -> list[Instance]:
+    """Return the kept instances of each component, with new ones up to its count."""
+    taken = {instance.id for instances in kept.values() for instance in instances}
+    chosen: list[Instance] = []
+    for name, component in wanted.components.items():
+        free = (identifier for identifier in _ids(wanted, name) if identifier not in taken)
+        added = [
+            Instance(instance_id, name)
+            for instance_id in islice(free, component.count - len(kept[name]))
+        ]
+        taken.update(instance.id for instance in added)
+        chosen += sorted(kept[name] + added, key=_rank)
+    return chosen
+
+
 def _rank(instance: Instance) -> tuple[int, str]:
     """Order `web-9` before `web-10`."""
     return len(instance.id), instance.id
@@ -296,6 +301,22 @@ def _ids(description: Description, component: str) -> Iterator[str]:
     for number in count(1):
         suffix = os.urandom(4).hex() if description.randomize_ids else number
         yield check_name(description.instance_id(component, suffix))
+
+
+def _check_moves(wanted: Description, moves: Mapping[str, str]) -> None:
+    if unknown := moves.keys() - {instance.id for instance in wanted.instances}:
+        names = ", ".join(instance.id for instance in wanted.instances)
+        raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
+
+
+def _tied(groups: Sequence[Group]) -> dict[str, Group]:
+    """Return the group of each instance that must share its host with another instance."""
+    return {
+        name: group
+        for group in groups
+        if len(group.ids) > 1 and not group.is_split
+        for name in group.ids
+    }
 
 
 def _surplus(

@@ -121,28 +121,11 @@ def install_request(name: str, document: object) -> InstallRequest:
     if fields.get("SkipSocketProxy"):
         raise Invalid("SkipSocketProxy is not supported: a proxy always forwards the connections")
     ports = checked_ports(map(port_from_json, fields.get("Ports", ())))
-    if fields.get("SocketActivation") and not ports:
-        raise Invalid("socket activation needs a port", "add one, as in --ports 80:8080")
-    if fields.get("SocketActivation") and any(port.protocol != "tcp" for port in ports):
-        raise Invalid("socket activation works only with TCP")
-    # A port appears twice if it is published at two addresses. With `external` 0, gear chooses one.
-    external_ports = [port.external for port in ports if port.external]
-    if fields.get("SocketActivation") and len(set(external_ports)) < len(external_ports):
-        raise Invalid("with socket activation, an external port can have only one address")
+    if fields.get("SocketActivation"):
+        _check_socket_activation(ports)
     variables = environment_request(fields.get("Environment", {}))
     process = settings.from_json(fields)
-    # A digest, an image that was built on the host, and an image ID never get a new version.
-    is_fixed_image = re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{64}$", fields["Image"])
-    if process.auto_update and is_fixed_image:
-        raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
-    if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
-        raise Invalid("a container with a NetworkMode has no ports, networks or links")
-    dns_settings = (*process.name_servers, *process.search_domains, *process.resolver_options)
-    if process.network_owner and (dns_settings or process.extra_hosts):
-        message = f"{name} gets its DNS settings and extra hosts from {process.network_owner}"
-        raise Invalid(message, "set them there")
-    if process.network_owner and fields.get("Isolate"):
-        raise Invalid(f"{name} joins another container's network, so it cannot be isolated")
+    _check_settings(name, process, ports, fields)
     container = Container(
         name=check_name(name),
         image=check_image(fields["Image"]),
@@ -182,6 +165,35 @@ def install_request(name: str, document: object) -> InstallRequest:
         no_wait=fields.get("NoWait", False),
         recreate=fields.get("Recreate", False),
     )
+
+
+def _check_socket_activation(ports: tuple[Port, ...]) -> None:
+    if not ports:
+        raise Invalid("socket activation needs a port", "add one, as in --ports 80:8080")
+    if any(port.protocol != "tcp" for port in ports):
+        raise Invalid("socket activation works only with TCP")
+    # A port appears twice if it is published at two addresses. With `external` 0, gear chooses one.
+    external_ports = [port.external for port in ports if port.external]
+    if len(set(external_ports)) < len(external_ports):
+        raise Invalid("with socket activation, an external port can have only one address")
+
+
+def _check_settings(
+    name: str, process: settings.Settings, ports: tuple[Port, ...], fields: Mapping[str, Any]
+) -> None:
+    """Raise Invalid if the settings contradict the rest of the request."""
+    # A digest, an image that was built on the host, and an image ID never get a new version.
+    is_fixed_image = re.search(r"@|^localhost/|^(sha256:)?[0-9a-f]{64}$", fields["Image"])
+    if process.auto_update and is_fixed_image:
+        raise Invalid(f"{fields['Image']} is not a tag in a registry, so it cannot be followed")
+    if process.network_mode and (ports or process.networks or fields.get("NetworkLinks")):
+        raise Invalid("a container with a NetworkMode has no ports, networks or links")
+    dns_settings = (*process.name_servers, *process.search_domains, *process.resolver_options)
+    if process.network_owner and (dns_settings or process.extra_hosts):
+        message = f"{name} gets its DNS settings and extra hosts from {process.network_owner}"
+        raise Invalid(message, "set them there")
+    if process.network_owner and fields.get("Isolate"):
+        raise Invalid(f"{name} joins another container's network, so it cannot be isolated")
 
 
 def format_2_fields(container: Container) -> list[str]:

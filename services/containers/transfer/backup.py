@@ -172,18 +172,8 @@ def load(
         _require_outside(file, target.host, [new for _, new in pairs])
         say(f"Checking {file}")
         for old, new in pairs:
-            # This raises at the end of the archive if its checksum is wrong.
-            for _ in checksum.verified(_chunks(archive, old)):
-                pass
-            present = _describe(client, target.host, new)
-            if present.get("HasMounts"):
-                raise Conflict(
-                    f"cannot replace {new.volume}, because it is or has a mount point",
-                    f"unpack {old.member} from the backup there yourself, and pass --volumes-only",
-                )
-            if not replace and present.get("HasFiles"):
-                hint = "pass --replace to discard them; `gear backup` can save them first"
-                raise Conflict(f"{new.label} has files already", hint)
+            _verify(archive, old)
+            _require_replaceable(_describe(client, target.host, new), old, new, replace=replace)
         sent: list[str] = []
 
         def upload(old: Entry, new: Entry) -> Iterator[bytes]:
@@ -210,6 +200,18 @@ def load(
                         stopped_names.clear()
                     raise
     return Outcome([new for _, new in pairs], stopped_names)
+
+
+def _require_replaceable(present: dict[str, Any], old: Entry, new: Entry, *, replace: bool) -> None:
+    """Raise Conflict unless `old` may replace `new`, which the host describes as `present`."""
+    if present.get("HasMounts"):
+        raise Conflict(
+            f"cannot replace {new.volume}, because it is or has a mount point",
+            f"unpack {old.member} from the backup there yourself, and pass --volumes-only",
+        )
+    if not replace and present.get("HasFiles"):
+        hint = "pass --replace to discard them; `gear backup` can save them first"
+        raise Conflict(f"{new.label} has files already", hint)
 
 
 def _data(
@@ -260,13 +262,16 @@ def _data(
                 owners.update(others)
     for reason in dict.fromkeys(reason_by_shared_path.values()):
         say(f"warning: {reason}; to include it, pass --include-shared")
-    # The archive of /srv/app includes /srv/app/logs, so the inner directory needs no entry.
-    entries = [
+    return _Data(_outermost(by_volume), reason_by_shared_path, owners)
+
+
+def _outermost(by_volume: dict[str, Entry]) -> list[Entry]:
+    """Leave out inner directories: the archive of /srv/app includes /srv/app/logs."""
+    return [
         entry
         for entry in by_volume.values()
         if not any(entry.volume.startswith(f"{other}/") for other in by_volume)
     ]
-    return _Data(entries, reason_by_shared_path, owners)
 
 
 def _all_shared(target: Locator) -> Conflict:
@@ -339,17 +344,19 @@ def _matched(
         return [(saved[0], present[0])]
     pairs = []
     for old in saved:
-        if old.path:
-            alike = (entry for entry in present if entry.path == old.path)
-        else:
-            alike = (entry for entry in present if entry.volume == old.volume)
-        if not (new := next(alike, None)):
+        if not (new := _counterpart(old, present)):
             message = f"the backup has {old.path or old.volume}, but {target} has no such volume"
             raise Conflict(message, "install the container with the volumes that it had")
         pairs.append((old, new))
     for entry in set(present) - {new for _, new in pairs}:
         say(f"warning: the backup has nothing for {entry.path}, which stays as it is")
     return pairs
+
+
+def _counterpart(old: Entry, present: Sequence[Entry]) -> Entry | None:
+    if old.path:
+        return next((entry for entry in present if entry.path == old.path), None)
+    return next((entry for entry in present if entry.volume == old.volume), None)
 
 
 @contextmanager
@@ -372,6 +379,12 @@ def _opened(file: Path) -> Iterator[tuple[zipfile.ZipFile, list[Entry]]]:
             yield archive, entries
     except (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, UnicodeDecodeError):
         raise damaged from None
+
+
+def _verify(archive: zipfile.ZipFile, entry: Entry) -> None:
+    """Read an entry to its end, which raises if its checksum is wrong."""
+    for _ in checksum.verified(_chunks(archive, entry)):
+        pass
 
 
 def _chunks(archive: zipfile.ZipFile, entry: Entry) -> Iterator[bytes]:
