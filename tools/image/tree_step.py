@@ -44,6 +44,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 
 from services.lib.release.notices import COMMON, Notice
 from services.lib.text import textfile
@@ -113,16 +114,14 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     stale += apply.apply_tree_config(tree, rules)
     packaged = {*base.members, *tree}  # The paths so far, so that `excerpt` sees what is replaced.
     brand = load_brand(step.inputs["brand"])
-    overlay = from_directory(step.inputs["overlay"], "overlay")
-    apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
+    _add_overlay(tree, step.inputs["overlay"], brand)
     if "changes" in step.inputs:
         changes = step.inputs["changes"]
         flavor_rules = config.parse(
             textfile.read(changes / "tree.toml"), "os/metal/tree.toml", debian, architecture
         )
         stale += apply.apply_tree_config(tree, flavor_rules, base.tree())
-        overlay = from_directory(changes / "overlay", "overlay")
-        apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
+        _add_overlay(tree, changes / "overlay", brand)
         modes = {**rules.modes, **flavor_rules.modes}
         dangling = (*rules.dangling, *flavor_rules.dangling)
         rules = replace(rules, modes=modes, dangling=dangling)
@@ -150,9 +149,7 @@ def _build(step: guest.Step, stale: list[str]) -> None:
         apply.overlay(tree, list(state_files.nodes(state.values(), tree, installed.SCRIPTS)))
     if packages:
         _apply_install_lock(tree, brand, packages, rules)
-    if brand.id == DEFAULT_BRAND:  # Another brand may have removed the file.
-        absent = (path for path in rules.modes if path not in tree)
-        stale += (f"tree.toml: [[mode]] /{path} matches no file" for path in absent)
+    stale += _unmatched_modes(tree, rules, brand)
     rules = replace(rules, modes={path: mode for path, mode in rules.modes.items() if path in tree})
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
@@ -167,6 +164,22 @@ def _build(step: guest.Step, stale: list[str]) -> None:
         _check(tree, step, policy, rules, brand, report)
     guest.progress(f"write {len(tree)} paths")
     stack.write(tree, base, step.out, step.epoch)
+    _write_excerpt(tree, step, packaged, packages)
+
+
+def _unmatched_modes(tree: dict[str, Node], rules: config.TreeConfig, brand: Brand) -> list[str]:
+    if brand.id != DEFAULT_BRAND:  # Another brand may have removed the file.
+        return []
+    absent = (path for path in rules.modes if path not in tree)
+    return [f"tree.toml: [[mode]] /{path} matches no file" for path in absent]
+
+
+def _write_excerpt(
+    tree: dict[str, Node],
+    step: guest.Step,
+    packaged: set[str],
+    packages: installed.Installed | None,
+) -> None:
     # The paths from which the build derives other files: the brand's tmpfiles.d files that set
     # owners, modes or links, and whatever the scripts of its packages read.
     read_paths = [
@@ -196,6 +209,11 @@ def _check(
     )
     allowed_dangling = rules.dangling if brand.id == DEFAULT_BRAND else None
     tree_checks.raise_on_problems(elf_report, tree, allowed_dangling)
+
+
+def _add_overlay(tree: dict[str, Node], source: Path, brand: Brand) -> None:
+    overlay = from_directory(source, "overlay")
+    apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
 
 
 def _rebranded(node: Node, brand: Brand) -> Node:
@@ -255,8 +273,7 @@ def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     if step.params.get("unchecked") or not (outputs or brand.images):
         return
     additions.add_images(tree, brand.images, outputs, step.build)
-    loader = from_directory(step.inputs["carried"], "overlay")
-    apply.overlay(tree, (_rebranded(node, brand) for node in loader))
+    _add_overlay(tree, step.inputs["carried"], brand)
 
 
 def _add_compiled(tree: dict[str, Node], step: guest.Step) -> None:

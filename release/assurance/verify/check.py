@@ -391,16 +391,20 @@ def _check_signatures(
         artifact.name for artifact in manifest.artifacts if omission.omits(artifact.kind)
     )
     release = _Release(channel, offer.version, manifest, targets, deltas, pruned, left_out)
-    _compare_with_offer(release, offer)
-    _compare_with_targets(release)
+    _compare(release, offer)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     digests[MANIFEST] = offer.manifest.sha256
     _check_bundles(session, release, digests, signers)
     return release
 
 
+def _compare(release: _Release, offer: Offer) -> None:
+    """Check that the manifest agrees with the TUF metadata of the channel and the release."""
+    _compare_with_offer(release, offer)
+    _compare_with_targets(release)
+
+
 def _compare_with_offer(release: _Release, offer: Offer) -> None:
-    """Check that the manifest agrees with the TUF metadata of the channel."""
     manifest = release.manifest
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
@@ -427,7 +431,6 @@ def _compare_with_offer(release: _Release, offer: Offer) -> None:
 
 
 def _compare_with_targets(release: _Release) -> None:
-    """Check that the manifest agrees with the TUF metadata of the release."""
     for artifact in release.manifest.artifacts:
         target = release.targets.get(artifact.name)
         if target is None:

@@ -127,22 +127,30 @@ def _folded(units: Iterable[Unit]) -> tuple[Unit, ...]:
         old = result.get(key, Unit(unit.name))
         if unit.command:
             result.pop(key, None)
-        drop_ins = {drop_in.name: drop_in.content for drop_in in old.drop_ins}
-        for drop_in in unit.drop_ins:
-            if unit.runtime and drop_in.name == _SETTINGS:  # these add up, setting by setting
-                drop_ins[_CLUSTER_SETTINGS] = drop_ins.get(_CLUSTER_SETTINGS, "") + drop_in.content
-            else:
-                drop_ins[drop_in.name] = drop_in.content
-        turns_on = unit.content or unit.enabled or unit.command not in ("", "stop")
-        turns_off = unit.masked or unit.enabled is False
-        cancels_old_command = turns_off or (unit.enabled and old.command == "stop")
-        keeps_old_mask = unit.masked is None and not turns_on
-        result[key] = replace(
-            unit,
-            content=old.content if unit.content is None else unit.content,
-            drop_ins=tuple(DropIn(*entry) for entry in drop_ins.items()),
-            enabled=old.enabled if unit.enabled is None else unit.enabled,
-            masked=old.masked if keeps_old_mask else unit.masked,
-            command=unit.command or ("" if cancels_old_command else old.command),
-        )
+        result[key] = _merged_unit(old, unit)
     return tuple(result.values())
+
+
+def _merged_unit(old: Unit, unit: Unit) -> Unit:
+    turns_on = unit.content or unit.enabled or unit.command not in ("", "stop")
+    turns_off = unit.masked or unit.enabled is False
+    cancels_old_command = turns_off or (unit.enabled and old.command == "stop")
+    keeps_old_mask = unit.masked is None and not turns_on
+    return replace(
+        unit,
+        content=old.content if unit.content is None else unit.content,
+        drop_ins=_merged_drop_ins(old, unit),
+        enabled=old.enabled if unit.enabled is None else unit.enabled,
+        masked=old.masked if keeps_old_mask else unit.masked,
+        command=unit.command or ("" if cancels_old_command else old.command),
+    )
+
+
+def _merged_drop_ins(old: Unit, unit: Unit) -> tuple[DropIn, ...]:
+    drop_ins = {drop_in.name: drop_in.content for drop_in in old.drop_ins}
+    for drop_in in unit.drop_ins:
+        if unit.runtime and drop_in.name == _SETTINGS:  # these add up, setting by setting
+            drop_ins[_CLUSTER_SETTINGS] = drop_ins.get(_CLUSTER_SETTINGS, "") + drop_in.content
+        else:
+            drop_ins[drop_in.name] = drop_in.content
+    return tuple(DropIn(*entry) for entry in drop_ins.items())

@@ -292,7 +292,11 @@ def find_target(
                 return host
     if failed:
         return list(failed.values())[-1]
-    # Explain the failure by the unit that fits on the fewest machines.
+    return _why_nothing_fits(cluster, group, source)
+
+
+def _why_nothing_fits(cluster: ClusterState, group: list[Job], source: MachineRecord) -> str:
+    """Explain the failure by the unit that fits on the fewest machines."""
     others = [host for host in cluster.hosts.values() if host is not source]
 
     def fitting_machines(job: Job) -> int:

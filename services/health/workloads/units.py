@@ -100,16 +100,11 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
     name = workload.name
     values = manager[name]
     started = manager.time(name, "InactiveExit")
-    restarts = int(values.get("NRestarts") or 0)
     # A unit that is deactivating at the shutdown has run until then.
     is_stopped_by_job = values["ActiveState"] == "deactivating" and values["Job"]
     is_active = values["ActiveState"] in ("active", "reloading", "refreshing")
     if is_active or is_stopped_by_job or _has_stopped_since_record_began(name, manager):
-        has_process = name.endswith(".service") and values["SubState"] != "exited"
-        is_brief = _starts_on_demand(name, manager) and not _is_socket_daemon(name, manager)
-        can_crash = has_process and (restarts or not is_brief)
-        since = manager.time(name, "ActiveEnter") if can_crash else None
-        return Observation(Phase.RUNNING, started=started, running_since=since, restarts=restarts)
+        return _observe_running(name, manager, started)
     if values["ActiveState"] == "activating":
         return Observation(Phase.STARTING, started=started)
     if values["Job"]:
@@ -121,6 +116,16 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
         return Observation(Phase.DOWN, cause, started)
     is_idle = started and _is_socket_daemon(name, manager)
     return Observation(Phase.RUNNING, started=started) if is_idle else _NOT_EXPECTED
+
+
+def _observe_running(name: str, manager: ServiceManager, started: float) -> Observation:
+    values = manager[name]
+    restarts = int(values.get("NRestarts") or 0)
+    has_process = name.endswith(".service") and values["SubState"] != "exited"
+    is_brief = _starts_on_demand(name, manager) and not _is_socket_daemon(name, manager)
+    can_crash = has_process and (restarts or not is_brief)
+    since = manager.time(name, "ActiveEnter") if can_crash else None
+    return Observation(Phase.RUNNING, started=started, running_since=since, restarts=restarts)
 
 
 def _stopped_by_shutdown(manager: ServiceManager) -> list[str]:
@@ -193,6 +198,13 @@ def _why_down(workload: Workload, manager: ServiceManager, uid: int | None) -> s
         return "has failed"
     if last_job and last_job.result == "dependency":
         return "was not started, because a unit that it needs has failed"
+    return _why_inactive(workload, manager)
+
+
+def _why_inactive(workload: Workload, manager: ServiceManager) -> str:
+    """Return why a unit that has neither failed nor been stopped is down, or ""."""
+    name = workload.name
+    values = manager[name]
     is_daemon = name.endswith(".service") and values["Type"] != "oneshot"
     if manager.time(name, "Condition") and values["ConditionResult"] == "no":
         # The conditions of a unit of the release are the vendor's decision.

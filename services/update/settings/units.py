@@ -131,13 +131,7 @@ def _read_unit(host: SettingsHost, unit: _Unit, settings: UnitSettings) -> bool:
     turned_off: list[RebootRestriction] = []
     replaced = False
     for name in filter(None, (unit.name, unit.misspelling)):
-        if path := unit_files.mask(host, name):
-            flag = " --runtime" if path.startswith("/run/") else ""
-            remedy = f"to undo that, run: sudo systemctl unmask{flag} {name}"
-            turned_off.append(unit.restriction(f"{name} is masked", remedy))
-        elif (path := unit_files.disabling_preset(host, name)) and not _owner_enabled(host, unit):
-            remedy = _enable_hint(unit) if unit.link else "to undo that, edit the file"
-            turned_off.append(unit.restriction(f"{name} is disabled by {path}", remedy))
+        turned_off += _mask_or_preset(host, unit, name)
         changes = unit_files.changes(host, name)
         replaced |= changes.replaced
         turned_off += _failed_conditions(host, unit, changes)
@@ -157,6 +151,17 @@ def _read_unit(host: SettingsHost, unit: _Unit, settings: UnitSettings) -> bool:
     # daemon which this image lacks, so the unit is inactive although nobody has stopped it.
     stays_active = unit.name == TIMER or (unit.is_switch and not replaced)
     return enabled_by_image and stays_active and not turned_off
+
+
+def _mask_or_preset(host: SettingsHost, unit: _Unit, name: str) -> Iterator[RebootRestriction]:
+    """Yield a restriction if the unit is masked under `name`, or disabled by a preset."""
+    if path := unit_files.mask(host, name):
+        flag = " --runtime" if path.startswith("/run/") else ""
+        remedy = f"to undo that, run: sudo systemctl unmask{flag} {name}"
+        yield (unit.restriction(f"{name} is masked", remedy))
+    elif (path := unit_files.disabling_preset(host, name)) and not _owner_enabled(host, unit):
+        remedy = _enable_hint(unit) if unit.link else "to undo that, edit the file"
+        yield (unit.restriction(f"{name} is disabled by {path}", remedy))
 
 
 def _is_enabled(host: SettingsHost, unit: _Unit, tops: tuple[str, ...] = ("/etc", "/run")) -> bool:
@@ -215,16 +220,20 @@ def _read_environment(
                 RebootRestriction(cause, "write an absolute path without specifiers")
             )
             continue
-        is_pattern = re.search(r"[*?[]", name)
-        matches = sorted(host.root.glob(name.lstrip("/"))) if is_pattern else []
-        file_names = [f"/{match.relative_to(host.root)}" for match in matches] or [name]
-        for file in file_names:
+        for file in _matching_files(host, name):
             if (text := host.read(file)) is not None:
                 settings.overrides.append(applicable(update_conf.read(file, text, shared=True)))
             elif name == value:  # A leading "-" would make the file optional.
                 settings.restrictions.append(
                     RebootRestriction(f"{file} is missing", f"{path} requires it")
                 )
+
+
+def _matching_files(host: SettingsHost, name: str) -> list[str]:
+    """Return the files that match a glob pattern, or else only `name`."""
+    is_pattern = re.search(r"[*?[]", name)
+    matches = sorted(host.root.glob(name.lstrip("/"))) if is_pattern else []
+    return [f"/{match.relative_to(host.root)}" for match in matches] or [name]
 
 
 def _read_commands(unit: _Unit, changes: unit_files.UnitOverrides, settings: UnitSettings) -> None:

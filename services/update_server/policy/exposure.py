@@ -178,6 +178,19 @@ class Question:
             return Delay("next-check", "it had the fix when the backup was made", None)
         if fix is None:
             return Delay("no-fix", f"no later release in {source} is known to have the fix", None)
+        if delay := self._delay_by_update(build, progress, fix):
+            return delay
+        if self._catalog.channels.get(channel) and is_newer(fix, head or None):
+            text = f"the channel {channel} is held at {head}, which does not have the fix"
+            return Delay("channel", text, fix)
+        if offered and (delay := self._delay_by_rollout(build, progress, offered, fix)):
+            return delay
+        if progress.reason in ("", Reason.UP_TO_DATE):
+            return Delay("next-check", f"it has not asked for an update since {fix} arrived", fix)
+        return Delay(progress.reason, progress.text, fix)
+
+    def _delay_by_update(self, build: Build, progress: UpdateStatus, fix: str) -> Delay | None:
+        """Return the delay of a machine whose update has failed or is under way."""
         state = progress.state
         target = progress.target
         if state in FAILURES:
@@ -186,19 +199,20 @@ class Question:
         if state in BUSY and not progress.reason:
             lacks = "" if self._is_free(target, build) else ", which does not have the fix yet"
             return Delay("updating", f"it is updating to {target}{lacks}", fix)
-        if self._catalog.channels.get(channel) and is_newer(fix, head or None):
-            text = f"the channel {channel} is held at {head}, which does not have the fix"
-            return Delay("channel", text, fix)
-        if offered and is_newer(fix, offered):
+        return None
+
+    def _delay_by_rollout(
+        self, build: Build, progress: UpdateStatus, offered: str, fix: str
+    ) -> Delay | None:
+        """Return the delay if the version that the group rolls out may lack the fix."""
+        if is_newer(fix, offered):
             text = f"the group's rollout is of {offered}, which does not have the fix"
             is_capped = progress.reason == Reason.MAX_VERSION
             return Delay(Reason.MAX_VERSION if is_capped else Reason.NO_ROLLOUT, text, fix)
-        if offered and progress.reason != Reason.ARCHITECTURE and not self._is_free(offered, build):
+        if progress.reason != Reason.ARCHITECTURE and not self._is_free(offered, build):
             has = "has lost" if self.is_listed(offered, build) else "is not known to have"
             return Delay("fix-lost", f"it would get {offered}, which {has} the fix of {fix}", fix)
-        if progress.reason in ("", Reason.UP_TO_DATE):
-            return Delay("next-check", f"it has not asked for an update since {fix} arrived", fix)
-        return Delay(progress.reason, progress.text, fix)
+        return None
 
     def is_listed(self, version: str, like: Build) -> bool:
         """Return whether a version has, or may have, the vulnerability on a build's variant."""

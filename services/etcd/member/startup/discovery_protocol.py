@@ -107,19 +107,14 @@ async def _wait_for_members(
                 size, entries = await service.read()
                 # Validate before registering: a bad entry would break the token for all members.
                 members = _initial_members(entries, size, own_entry)
-                misfits = _misfits(entries, size, config.token) if own_entry else []
-                first_entry_misfits = bool(misfits) and misfits[0] == next(iter(entries))
-                if first_entry_misfits:
-                    raise BootstrapError(_misfit_message(misfits[0], entries), _SAME_TEXT_HINT)
+                misfits = _tolerable_misfits(entries, size, config.token) if own_entry else []
                 if len(entries) < size:
                     never_ran()
                 for member in own_entry.keys() - entries.keys():
                     await service.register(member, own_entry[member])
                 own_is_listed = own_entry.keys() <= entries.keys()
                 if len(members) == size and own_is_listed:
-                    for misfit in misfits:
-                        fields = {"hint": _SAME_TEXT_HINT}
-                        log.warning(_misfit_message(misfit, entries), extra={"fields": fields})
+                    _warn_of_misfits(misfits, entries)
                     log.info("discovery: found all %d members", size)
                     return members
                 level = logging.INFO
@@ -174,6 +169,15 @@ def _initial_members(
     return members
 
 
+def _tolerable_misfits(entries: Mapping[str, str], size: int, token: str) -> list[str]:
+    """Return the `_misfits`. Raises BootstrapError if the first entry is one of them."""
+    misfits = _misfits(entries, size, token)
+    first_entry_misfits = bool(misfits) and misfits[0] == next(iter(entries))
+    if first_entry_misfits:
+        raise BootstrapError(_misfit_message(misfits[0], entries), _SAME_TEXT_HINT)
+    return misfits
+
+
 def _misfits(entries: Mapping[str, str], size: int, token: str) -> list[str]:
     """Return the IDs of the initial members that spell the discovery URL differently.
 
@@ -185,6 +189,12 @@ def _misfits(entries: Mapping[str, str], size: int, token: str) -> list[str]:
         if _MEMBER_ID.fullmatch(member)
         and int(member, 16) != member_id(_peer_urls(parse_cluster(entry)), token)
     ]
+
+
+def _warn_of_misfits(misfits: list[str], entries: Mapping[str, str]) -> None:
+    for misfit in misfits:
+        fields = {"hint": _SAME_TEXT_HINT}
+        log.warning(_misfit_message(misfit, entries), extra={"fields": fields})
 
 
 def _misfit_message(member: str, entries: Mapping[str, str]) -> str:
