@@ -88,12 +88,7 @@ def publish(
     Raises:
         StrakeError: nothing was published.
     """
-    for name in channels:
-        if name not in brand.channels:
-            raise RepositoryError(
-                f"the advisories of {name} need its URL, which brand.toml lacks",
-                f"use a branch that has [channels.{name}], or name only the other channels",
-            )
+    _require_urls(brand, channels)
     store = repository.store
     with store.transaction() as transaction:
         edit = repository.edit(transaction, now)
@@ -114,10 +109,8 @@ def publish(
             if not offering:
                 continue  # It was withdrawn during the audit.
             listing = _list(draft, first_times, decisions_revision)
-            for name in offering:
-                if not force and (old := lists[name].files.get(listing.name)):
-                    _refuse_older(listing, old)
-                    _refuse_shrunken(draft, _assessment(store, old))
+            if not force:
+                _refuse_worse(store, draft, listing, [lists[name] for name in offering])
             files, changed = _documents(store, edit.state, brand, draft, offering, now)
             for name in offering:
                 lists[name].put(listing)
@@ -156,6 +149,15 @@ def as_of(state: State, channel: str) -> datetime.datetime | None:
     return max((parse_time(_fields(file).get("as_of")) for file in files), default=None)
 
 
+def _require_urls(brand: Brand, channels: Iterable[str]) -> None:
+    for name in channels:
+        if name not in brand.channels:
+            raise RepositoryError(
+                f"the advisories of {name} need its URL, which brand.toml lacks",
+                f"use a branch that has [channels.{name}], or name only the other channels",
+            )
+
+
 def _channel(edit: Edit, name: str) -> Channel:
     edit.refuse_test_keys(name)
     channel = edit.state.channel(name)
@@ -180,6 +182,14 @@ def _list(draft: Draft, first_times: Mapping[str, str], decisions_revision: int)
             DECISIONS: decisions_revision,
         },
     )
+
+
+def _refuse_worse(store: Store, draft: Draft, listing: File, lists: Iterable[Change]) -> None:
+    """Raise RefusedError if `listing` would replace a list from newer or more complete feeds."""
+    for published in lists:
+        if old := published.files.get(listing.name):
+            _refuse_older(listing, old)
+            _refuse_shrunken(draft, _assessment(store, old))
 
 
 def _refuse_older(listing: File, old: TargetFile) -> None:
@@ -275,12 +285,7 @@ def _documents(
     # The digest covers the documents with a fixed date and revision, so only real changes alter it.
     undated = [openvex.document(brand, draft, 0, _EPOCH), csaf.document(brand, draft, [""])]
     content_digest = hashlib.sha256(_encode(undated)).hexdigest()[:32]
-    # For each channel that has both documents, their pair: (OpenVEX, CSAF).
-    published = {}
-    for channel in state.channel_names():
-        files = supplements.listed(state, channel, ADVISORIES)
-        if all(name in files for name in file_names):
-            published[channel] = [files[name] for name in file_names]
+    published = _published_pairs(state, file_names)
     lowest_revision = max(
         (_revision(published[name]) for name in channels if name in published), default=0
     )
@@ -303,6 +308,16 @@ def _documents(
         "updated": times[-1],
     }
     return _files(file_names, [_encode(document) for document in made], draft.version, fields), True
+
+
+def _published_pairs(state: State, file_names: Sequence[str]) -> dict[str, list[TargetFile]]:
+    """Return the pair of documents (OpenVEX, CSAF) of each channel that has both."""
+    published = {}
+    for channel in state.channel_names():
+        files = supplements.listed(state, channel, ADVISORIES)
+        if all(name in files for name in file_names):
+            published[channel] = [files[name] for name in file_names]
+    return published
 
 
 def _files(

@@ -87,9 +87,33 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
     started. For example, a unit with `WantedBy=shutdown.target` is enabled, but must not start now.
     """
     files = UnitFiles(draft)
-    result = WantedUnits()
+    should_run, enabled, commands = _declared(desired, files)
+    wanted = [pair for pair in _dependencies(draft, enabled) if all(map(_is_concrete, pair))]
+    states = system.units(wanted_by for wanted_by, _ in wanted)
+    for wanted_by, name in wanted:
+        # A machine that gets its config early has not reached its boot targets yet.
+        is_boot_target = wanted_by in ("multi-user.target", "default.target")
+        if is_boot_target or is_running(states[wanted_by]) or should_run.get(wanted_by):
+            should_run.setdefault(files.real_name(name), True)
+    return WantedUnits(
+        running=[name for name, runs in should_run.items() if runs],
+        stopped=[name for name, runs in should_run.items() if not runs],
+        commands=commands,
+        notes=[
+            f"{name} is not started now: it starts with {wanted_by}"
+            for wanted_by, name in wanted
+            if name not in should_run
+        ],
+    )
+
+
+def _declared(
+    desired: DesiredState, files: UnitFiles
+) -> tuple[dict[str, bool], set[str], dict[str, str]]:
+    """Return what the config itself says: which units run, which are enabled, and the commands."""
     should_run: dict[str, bool] = {}
     enabled = set()
+    commands: dict[str, str] = {}
     for unit in desired.units:
         name = files.real_name(MISSPELLED.get(unit.name, unit.name))
         # A cloud-config lists networkd's files, such as eth0.network, among its units.
@@ -101,24 +125,12 @@ def wanted_units(desired: DesiredState, draft: Draft, system: System) -> WantedU
         is_only_disabled = unit.enabled is False and not unit.command
         if unit.masked or unit.command == "stop" or is_only_disabled:
             should_run[name] = False
-            result.commands.pop(name, None)
+            commands.pop(name, None)
         elif unit.command in _STARTING:
             should_run[name] = True
         if unit.command and not unit.masked:
-            result.commands[name] = unit.command
-    wanted = [pair for pair in _dependencies(draft, enabled) if all(map(_is_concrete, pair))]
-    states = system.units(wanted_by for wanted_by, _ in wanted)
-    for wanted_by, name in wanted:
-        # A machine that gets its config early has not reached its boot targets yet.
-        is_boot_target = wanted_by in ("multi-user.target", "default.target")
-        if is_boot_target or is_running(states[wanted_by]) or should_run.get(wanted_by):
-            should_run.setdefault(files.real_name(name), True)
-    for wanted_by, name in wanted:
-        if name not in should_run:
-            result.notes.append(f"{name} is not started now: it starts with {wanted_by}")
-    result.running = [name for name, runs in should_run.items() if runs]
-    result.stopped = [name for name, runs in should_run.items() if not runs]
-    return result
+            commands[name] = unit.command
+    return should_run, enabled, commands
 
 
 def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str, str]]:
@@ -134,12 +146,14 @@ def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str,
             if path in draft.held or name in enabled:
                 yield wanted_by, name
     for path in sorted(path for path in draft.held if path.startswith(quadlets.DIRECTORIES)):
-        text = draft.text(path)
-        for entry in unit_file.entries(text):
-            if entry.section == "Install" and entry.key in ("WantedBy", "RequiredBy"):
-                yield from (
-                    (wanted_by, quadlets.unit_name(path, text)) for wanted_by in entry.value.split()
-                )
+        yield from _quadlet_dependencies(path, draft.text(path))
+
+
+def _quadlet_dependencies(path: str, text: str) -> Iterator[tuple[str, str]]:
+    for entry in unit_file.entries(text):
+        if entry.section == "Install" and entry.key in ("WantedBy", "RequiredBy"):
+            for wanted_by in entry.value.split():
+                yield wanted_by, quadlets.unit_name(path, text)
 
 
 def affected(
@@ -155,15 +169,17 @@ def affected(
     if str(fleet_conf.PATH) in changed:
         names.append("fleet.service")
     own = (name for path in draft.held for name in _defined_by(path, draft, live))
-    for name in {*named, *own}:
-        sources = (*files.sources(name), files.quadlets.get(template_of(name), ""))
-        paths = (path for source in sources if source for path in _PATH.findall(draft.text(source)))
-        if any(draft.resolve(path, follow=False) in changed for path in paths):
-            names.append(name)
+    names += [name for name in {*named, *own} if _mentions(name, changed, files, draft)]
     result: list[str] = []
     for name in sorted(filter(is_valid_name, set(names))):
         result += system.instances(name) if "@." in name else [files.real_name(name)]
     return [name for name in dict.fromkeys(result) if not name.endswith(_PASSIVE)]
+
+
+def _mentions(unit: str, changed: Collection[str], files: UnitFiles, draft: Draft) -> bool:
+    sources = (*files.sources(unit), files.quadlets.get(template_of(unit), ""))
+    paths = (path for source in sources if source for path in _PATH.findall(draft.text(source)))
+    return any(draft.resolve(path, follow=False) in changed for path in paths)
 
 
 def _defined_by(path: str, draft: Draft, live: Tree) -> Iterator[str]:
@@ -214,19 +230,23 @@ def actions(
         if name in unwanted:
             continue
         command = new.commands.get(name, "") if name in commanded else ""
-        if is_running(state) and name in changed:
-            if _ONLY_AT_BOOT.fullmatch(name) or state.get("RefuseManualStop") == "yes":
-                result.notes.append(f"{name} cannot be restarted: it changes at the next boot")
-            else:
-                verbs[name] = "restart"
+        is_outdated = is_running(state) and name in changed
+        is_unchanged = name in old.running and name not in changed
+        should_run = name in new.running or released.get(name)
+        if is_outdated and _can_restart(name, state):
+            verbs[name] = "restart"
+        elif is_outdated:
+            result.notes.append(f"{name} cannot be restarted: it changes at the next boot")
         elif command not in ("", "start"):
             verbs[name] = "start" if command == "reload" and not is_running(state) else command
-        elif name in new.running or released.get(name):
-            is_unchanged = name in old.running and name not in changed
-            if _needs_start(state, is_unchanged=is_unchanged):
-                verbs[name] = "start"
+        elif should_run and _needs_start(state, is_unchanged=is_unchanged):
+            verbs[name] = "start"
     result.commands = _commands(verbs, new.commands, states)
     return result
+
+
+def _can_restart(name: str, state: UnitState) -> bool:
+    return not _ONLY_AT_BOOT.fullmatch(name) and state.get("RefuseManualStop") != "yes"
 
 
 def _needs_start(state: UnitState, *, is_unchanged: bool) -> bool:

@@ -23,26 +23,7 @@ def inspect_hosts(scope: Scope, request: DeployRequest) -> Record:
         machine_id: old_contacts[machine_id].address if machine_id in old_contacts else ""
         for machine_id in machines
     }
-    host_names = {
-        *old_addresses.values(),
-        *(machine.host.name for machine in machines.values()),
-    }
-    # A link from a container on host1 to one on host2 needs an address of host2 that works on
-    # host1. So each machine is asked to resolve the hosts' names. A deployment on a single
-    # machine has no such links.
-    host_names = {
-        name for name in host_names if name and not is_ipv4(name) and len(old_addresses) > 1
-    }
-    containers = (name for _, name in record.containers)
-    image_names = {component.template.image for component in scope.wanted.components.values()}
-    if request.rollback:
-        image_names = set(record.rollback_target().image_ids.values())
-    paths = {
-        mount.source
-        for component in scope.wanted.components.values()
-        for mount in storage.directories(component.template)
-    }
-    scope.survey.inspect(containers, sorted(image_names), sorted(host_names), sorted(paths))
+    _fetch_details(scope, request, old_addresses)
     owned = record.containers
     contacts = dict(old_contacts)
     # Any SSH user of the hosts will do. `max` prefers a name to the local host's "".
@@ -65,12 +46,42 @@ def inspect_hosts(scope: Scope, request: DeployRequest) -> Record:
             own = Host(address, user) if address else machine.host
             locator = old_contacts[machine_id].locator if machine_id in old_contacts else str(own)
         contacts[machine_id] = Contact(locator, address)
-    # The data on the machines that `--abandon` has named is forgotten.
+    return replace(_with_present_data(scope), contacts=contacts)
+
+
+def _fetch_details(scope: Scope, request: DeployRequest, old_addresses: dict[str, str]) -> None:
+    record = scope.record
+    machines = scope.survey.machines
+    host_names = {
+        *old_addresses.values(),
+        *(machine.host.name for machine in machines.values()),
+    }
+    # A link from a container on host1 to one on host2 needs an address of host2 that works on
+    # host1. So each machine is asked to resolve the hosts' names. A deployment on a single
+    # machine has no such links.
+    host_names = {
+        name for name in host_names if name and not is_ipv4(name) and len(old_addresses) > 1
+    }
+    containers = (name for _, name in record.containers)
+    image_names = {component.template.image for component in scope.wanted.components.values()}
+    if request.rollback:
+        image_names = set(record.rollback_target().image_ids.values())
+    paths = {
+        mount.source
+        for component in scope.wanted.components.values()
+        for mount in storage.directories(component.template)
+    }
+    scope.survey.inspect(containers, sorted(image_names), sorted(host_names), sorted(paths))
+
+
+def _with_present_data(scope: Scope) -> Record:
+    """Return the record with the mounts of now, and without the machines that `--abandon` names."""
+    record = scope.record
     current_hosts = frozenset(
         (machine_id, source)
         for machine_id, source in record.current_hosts
         if machine_id not in scope.lost
     )
     mounts = frozenset(mount for mount in record.mounts if mount.machine not in scope.lost)
-    mounts = updated_mounts(mounts, machines.values())
-    return replace(record, contacts=contacts, current_hosts=current_hosts, mounts=mounts)
+    mounts = updated_mounts(mounts, scope.survey.machines.values())
+    return replace(record, current_hosts=current_hosts, mounts=mounts)

@@ -258,22 +258,29 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
     update_server = _update_server(snapshot) or {}
-    yield (
-        "group",
-        f"{update_server['group']}, on the update server {update_server['url']}"
-        if update_server
-        else "",
-    )
-    yield (
-        "rate limit",
-        f"{rate:,} bytes per second" if (rate := snapshot.settings.rate_limit) else "",
-    )
-    yield (
-        "status",
-        template.format(
-            version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
-        ),
-    )
+    if update_server:
+        yield "group", f"{update_server['group']}, on the update server {update_server['url']}"
+    if rate := snapshot.settings.rate_limit:
+        yield "rate limit", f"{rate:,} bytes per second"
+    percent = int(snapshot.status.progress * 100)
+    yield "status", template.format(version=snapshot.status.version, percent=percent)
+    yield from _waiting_lines(snapshot, update_server)
+    yield from snapshot.reboot.lines()
+    # The lines about a pending reboot may have shown the window already.
+    if snapshot.settings.window is not None and not snapshot.reboot.window:
+        yield "window", str(snapshot.settings.window)
+    yield from _release_lines(state)
+    yield from _check_lines(state, update_server, now)
+    yield from _error_lines(snapshot)
+    yield from snapshot.extensions.lines()
+    yield "warning", support.warning(snapshot.support_end, now.date())
+    for note in snapshot.notes:
+        yield "note", note
+
+
+def _waiting_lines(
+    snapshot: Snapshot, update_server: dict[str, object]
+) -> Iterator[tuple[str, str]]:
     awaited = snapshot.awaited
     server_reason = snapshot.server_state.waiting
     # The update server's reason may only repeat that the release waits for rebuilders.
@@ -286,14 +293,18 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     if (policy := snapshot.settings.rebuilder_policy).required:
         names = ", ".join(rebuilder.name for rebuilder in policy.rebuilders)
         yield "rebuilders", f"{policy.required} required, of: {names}"
-    yield from snapshot.reboot.lines()
-    # The lines about a pending reboot may have shown the window already.
-    if snapshot.settings.window is not None and not snapshot.reboot.window:
-        yield "window", str(snapshot.settings.window)
+
+
+def _release_lines(state: State) -> Iterator[tuple[str, str]]:
     yield "pin", f"{state.pin} (remove with: strakectl unpin)" if state.pin else ""
     yield "failed", ", ".join(map(str, sorted(state.failed - state.rejected)))
     if rejected := ", ".join(map(str, sorted(state.rejected))):
         yield "rejected", f"{rejected} (rolled back by hand)"
+
+
+def _check_lines(
+    state: State, update_server: dict[str, object], now: datetime.datetime
+) -> Iterator[tuple[str, str]]:
     yield "last check", local_time(state.last_check) if state.last_check else "never"
     if retry_after := _retry_after(state, now):
         yield "next check", f"not before {local_time(retry_after)}, as the server asked"
@@ -303,16 +314,15 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
         yield "next check", f"every {seconds} s, as the update server asked"
     if count := update_server.get("unsent_events"):
         yield "reports", f"{count} not yet delivered to the update server"
+
+
+def _error_lines(snapshot: Snapshot) -> Iterator[tuple[str, str]]:
     if snapshot.failure is not None:
         yield "error", f"{snapshot.failure.message} ({local_time(snapshot.failure.time)})"
         yield "hint", snapshot.failure.hint
     for error in snapshot.errors:
         yield "error", error.message
         yield "hint", error.hint
-    yield from snapshot.extensions.lines()
-    yield "warning", support.warning(snapshot.support_end, now.date())
-    for note in snapshot.notes:
-        yield "note", note
 
 
 def _rebuilders(snapshot: Snapshot) -> dict[str, object] | None:

@@ -290,25 +290,8 @@ class Batch:
         Raises:
             MoreGroupsError: a machine's group, or the one that granted its update, is not locked.
         """
-        group_ids = set()
-        versions: set[str | None] = set()
-        for machine, report in requests:
-            versions.add(report.pin)
-            versions.update(event.target for event in report.events)
-            if machine:
-                group_ids.add(machine.group_id)
-                versions.add(machine.ordered_version)
-                # If the request may end an update, the outcome counts in the granting group.
-                if lifecycle.may_have_outcome(machine, report):
-                    group_ids.add(machine.granted_by)
-                    versions.update((machine.granted_for, machine.target))
-        running = {report.version for _, report in requests}
-        running.update(machine.version for machine, _ in requests if machine)
-        for group in locked:
-            versions.update(*(fallbacks(group.state, version) for version in running))
-            for machine, report in requests:
-                if machine and machine.version in group.group.earlier:
-                    versions.update((machine.version, report.version))
+        group_ids, versions = _named_by(requests)
+        versions |= _alternatives(locked, requests)
         app_id = locked[0].group.app_id
         packages = locked[0].state.catalog.packages
         if missing := {(app_id, name) for name in group_ids} - self._groups.keys():
@@ -345,16 +328,8 @@ class Batch:
         if report.events:
             new = tuple(event for event in report.events if self._is_new(key, event))
             report = replace(report, events=new)
-        # `origin` is the group that granted the machine's update. The outcome counts there only if
-        # the request has the credential that this group requires.
-        origin = (
-            self._state(report.app_id, machine.granted_by)
-            if machine and machine.granted_by
-            else None
-        )
-        change = lifecycle.handle(
-            state, machine, report, now, origin if _may_act(submission, origin) else None
-        )
+        origin = self._granting_group(submission, machine)
+        change = lifecycle.handle(state, machine, report, now, origin)
         self._machines[key] = change.machine
         self._changes.append(change)
         # `clones` is a sentence that says why several machines seem to share this ID, or is empty.
@@ -366,6 +341,15 @@ class Batch:
             change.decision, poll_interval(state.group, change.machine, change.decision, now)
         )
 
+    def _granting_group(
+        self, submission: Submission, machine: MachineRecord | None
+    ) -> GroupState | None:
+        """Return the group that granted a machine's update, if the request has its credential."""
+        if not (machine and machine.granted_by):
+            return None
+        origin = self._state(submission.report.app_id, machine.granted_by)
+        return origin if _may_act(submission, origin) else None
+
     def _state(self, app_id: str, group_id: str) -> GroupState | None:
         locked = self._groups.get((app_id, group_id))
         return locked.state if isinstance(locked, LockedGroup) else None
@@ -375,6 +359,40 @@ class Batch:
         repeated = bool(event.event_id) and (*key, event.event_id) in self._event_ids
         self._event_ids.add((*key, event.event_id))
         return not repeated
+
+
+def _named_by(
+    requests: Sequence[tuple[MachineRecord | None, Report]],
+) -> tuple[set[str], set[str | None]]:
+    """Return the IDs of the groups, and the versions, that the requests and their machines name."""
+    group_ids = set()
+    versions: set[str | None] = set()
+    for machine, report in requests:
+        versions.add(report.pin)
+        versions.update(event.target for event in report.events)
+        if machine:
+            group_ids.add(machine.group_id)
+            versions.add(machine.ordered_version)
+            # If the request may end an update, the outcome counts in the granting group.
+            if lifecycle.may_have_outcome(machine, report):
+                group_ids.add(machine.granted_by)
+                versions.update((machine.granted_for, machine.target))
+    return group_ids, versions
+
+
+def _alternatives(
+    locked: Sequence[LockedGroup], requests: Sequence[tuple[MachineRecord | None, Report]]
+) -> set[str | None]:
+    """Return the machines' fallbacks, and their versions where an earlier rollout goes on."""
+    versions: set[str | None] = set()
+    running = {report.version for _, report in requests}
+    running.update(machine.version for machine, _ in requests if machine)
+    for group in locked:
+        versions.update(*(fallbacks(group.state, version) for version in running))
+        for machine, report in requests:
+            if machine and machine.version in group.group.earlier:
+                versions.update((machine.version, report.version))
+    return versions
 
 
 def _may_act(submission: Submission, state: GroupState | None) -> bool:

@@ -173,19 +173,12 @@ def _widen(
         # the stage takes no substitutes, and its wait for the machines (`since`) starts again.
         is_suspended = _cannot_start(state, rollout, variant, verdicts)
         is_idle = is_suspended or obstacles.restriction(state, rollout, stage_state.percent)
-        # The count may be some seconds old, and each grant since then has taken a place.
         grants_at_count = stages.of_variant(snapshot.rollout, variant).grants
-        granted_since_count = max(stage_state.grants - grants_at_count, 0)
-        places = verdict.places  # None means that all machines of the share may update.
-        if places:
-            places = max(places - granted_since_count, 0)
-        stage_state = replace(
-            stage_state,
-            since=None if is_idle else stage_state.since or now,
-            places=places,
-            substitutes=0 if is_idle else max(verdict.substitutes - granted_since_count, 0),
-            retries=max(verdict.retries - granted_since_count, 0),
-        )
+        stage_state = _with_free_places(stage_state, verdict, grants_at_count)
+        if is_idle:
+            stage_state = replace(stage_state, since=None, substitutes=0)
+        else:
+            stage_state = replace(stage_state, since=stage_state.since or now)
         # A stage is `stuck` while too many of its updated machines are silent or have rolled back.
         # The last stage needs no soaked machines, because no further stage follows it.
         may_go_on = not (is_suspended or stage_state.hold or stage_evidence.stuck)
@@ -195,6 +188,29 @@ def _widen(
             elif not is_idle and not limits.window_wait(state.group.policy, now):
                 stage_state = _climb(rollout.plan.ramp, stage_state, stage_evidence, seconds)
         by_variant[variant] = stage_state
+    return _with_stages(rollout, by_variant, verdicts, now)
+
+
+def _with_free_places(
+    stage_state: VariantStage, verdict: Verdict, grants_at_count: int
+) -> VariantStage:
+    # The count may be some seconds old, and each grant since then has taken a place.
+    granted_since_count = max(stage_state.grants - grants_at_count, 0)
+    places = verdict.places  # None means that all machines of the share may update.
+    if places:
+        places = max(places - granted_since_count, 0)
+    return replace(
+        stage_state,
+        places=places,
+        substitutes=max(verdict.substitutes - granted_since_count, 0),
+        retries=max(verdict.retries - granted_since_count, 0),
+    )
+
+
+def _with_stages(
+    rollout: Rollout, by_variant: dict[str, VariantStage], verdicts: dict[str, Verdict], now: float
+) -> Rollout:
+    """Return a rollout with its variants' new stages, and with the evidence about them."""
     # The evidence of a variant that has just entered its next stage is out of date, and is dropped.
     current_evidence = {
         variant: verdict.evidence
