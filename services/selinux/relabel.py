@@ -161,21 +161,29 @@ def main(arguments: Sequence[str]) -> int:
     relabeller = Relabeller(table, Path("/"), dry_run=options.dry_run)
     changes = list(relabeller.run(tops or (ARRIVALS if options.arrivals else EVERYTHING)))
     if not options.dry_run and not tops:
-        problems.post("labels-arrivals", as_problems(changes) if options.arrivals else [])
-        if not options.arrivals:
-            problems.post("labels", as_problems(changes))
+        _post_problems(changes, arrivals=options.arrivals)
     if options.json:
         rows = [change._asdict() | {"error": change.error or None} for change in changes]
         print(json.dumps(rows, indent=1))
     elif changes or not options.unattended:
-        verb = "Would relabel" if options.dry_run else "Relabelled"
-        lines = (
-            f"Cannot relabel {path!r}: {error}" if error else f"{verb} {path!r} from {old} to {new}"
-            for path, old, new, error in changes
-        )
-        print("\n".join(lines) or "No file in a protected path has a wrong label.")
+        print(_as_text(changes, dry_run=options.dry_run))
     has_failed = any(change.error for change in changes)
     return 1 if has_failed and not options.unattended else 0
+
+
+def _post_problems(changes: Sequence[Change], *, arrivals: bool) -> None:
+    problems.post("labels-arrivals", as_problems(changes) if arrivals else [])
+    if not arrivals:
+        problems.post("labels", as_problems(changes))
+
+
+def _as_text(changes: Sequence[Change], *, dry_run: bool) -> str:
+    verb = "Would relabel" if dry_run else "Relabelled"
+    lines = (
+        f"Cannot relabel {path!r}: {error}" if error else f"{verb} {path!r} from {old} to {new}"
+        for path, old, new, error in changes
+    )
+    return "\n".join(lines) or "No file in a protected path has a wrong label."
 
 
 if __name__ == "__main__":

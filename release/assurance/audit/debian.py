@@ -192,16 +192,20 @@ def _osv_ranges(affected: Any) -> Iterator[Range]:
         listed = map(fields.checked_name, fields.get(affected, "versions", list))
         yield from ((version, "", version) for version in listed)
     for events in event_lists:
-        start: str | None = None
-        for kind, version in _in_order(events):
-            if kind == "introduced":
-                if start is None:
-                    start = "" if version == "0" else version
-            elif start is not None:
-                yield (start, version, "") if kind == "fixed" else (start, "", version)
-                start = None
-        if start is not None:
-            yield start, "", ""
+        yield from _ranges_of(events)
+
+
+def _ranges_of(events: list[Any]) -> Iterator[Range]:
+    start: str | None = None
+    for kind, version in _in_order(events):
+        if kind == "introduced":
+            if start is None:
+                start = "" if version == "0" else version
+        elif start is not None:
+            yield (start, version, "") if kind == "fixed" else (start, "", version)
+            start = None
+    if start is not None:
+        yield start, "", ""
 
 
 def _in_order(events: list[Any]) -> list[tuple[str, str]]:

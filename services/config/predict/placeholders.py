@@ -66,25 +66,32 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if path.startswith(_UNIT_DIRECTORIES) and (found := _in_unit(text, defined)):
             message = f"{path} contains {found}, which was not filled in: systemd expands variables"
             yield about_file(path, f"{message} only in commands", found)
-        expands = bool(text.startswith("#!") or _EXPANDS.search(path) or _HAS_CODE.search(text))
-        known = defined | _variables_of(path, text)
-        if path.endswith(".toml") and re.search(r"(?m)^\s*(?:check|reload)_cmd\b", text):
-            text = _CONFD_SOURCE.sub("", text)
-        for line in text.split("\n"):
-            if line.lstrip().startswith(("#", ";")):
-                continue
-            address = _ADDRESS.search(line)
-            if address and address[1] not in defined and setup.intent.first_boot_only:
-                message = (
-                    f"{address[0]} in {path} is not replaced: only a cloud-config has address "
-                    "variables; use coreos-metadata.service"
-                )
-                yield about_file(path, message, address[0])
-                break
-            found = _placeholder(line, expands, known)
-            if found and found not in filling_lines:
-                yield about_file(path, f"{path} contains {found}, which was not filled in", found)
-                break
+        if notice := _first_placeholder(path, setup, defined, filling_lines):
+            yield notice
+
+
+def _first_placeholder(
+    path: str, setup: ProvisionedMachine, defined: set[str], filling_lines: str
+) -> Notice | None:
+    text = setup.texts[path]
+    expands = bool(text.startswith("#!") or _EXPANDS.search(path) or _HAS_CODE.search(text))
+    known = defined | _variables_of(path, text)
+    if path.endswith(".toml") and re.search(r"(?m)^\s*(?:check|reload)_cmd\b", text):
+        text = _CONFD_SOURCE.sub("", text)
+    for line in text.split("\n"):
+        if line.lstrip().startswith(("#", ";")):
+            continue
+        address = _ADDRESS.search(line)
+        if address and address[1] not in defined and setup.intent.first_boot_only:
+            message = (
+                f"{address[0]} in {path} is not replaced: only a cloud-config has address "
+                "variables; use coreos-metadata.service"
+            )
+            return about_file(path, message, address[0])
+        found = _placeholder(line, expands, known)
+        if found and found not in filling_lines:
+            return about_file(path, f"{path} contains {found}, which was not filled in", found)
+    return None
 
 
 def _variables_of(path: str, text: str) -> set[str]:

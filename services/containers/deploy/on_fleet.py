@@ -169,7 +169,12 @@ def _placed(
         wanted, instances=tuple(replace(instance, on=FLEET) for instance in wanted.instances)
     )
     wanted = wiring.assign_addresses(placement.assign_ports(wanted, sites))
-    others = (unit for name, unit in units.items() if name not in own)
+    others = [unit for name, unit in units.items() if name not in own]
+    _check_shared_ports(wanted, others, machines)
+    return wanted
+
+
+def _check_shared_ports(wanted: Description, others: Sequence[Unit], machines: int) -> None:
     reserved = [port for unit in others if unit.desired_state != "inactive" for port in unit.ports]
     for instance in wanted.instances:
         for port in instance.ports:
@@ -177,7 +182,6 @@ def _placed(
             if reserved.count(port.external) > machines:
                 message = f"no machine is left for {instance.id}: port {port.external} is taken"
                 raise Conflict(message, "add a machine, or set External to 0")
-    return wanted
 
 
 def _check_size(wanted: Description, record: Record) -> None:
@@ -252,18 +256,20 @@ def _steps(
                 # An isolated unit keeps its range of UIDs. A new one gets the first free range.
                 old_uid = fleet_unit.first_uid(old.text) if old else 0
                 container = replace(container, first_uid=old_uid or next(free_uids))
-            # The same values keep their ID, so that the unit file stays the same.
-            last = before.get(instance.id)
-            if last and last.variables == variables:
-                variables_id = last.variables_id
-            else:
-                variables_id = unit_variables.new_id()
+            variables_id = _variables_id(variables, before.get(instance.id))
             component = wanted.components[name]
             text = fleet_unit.text(wanted, component, container, variables_id, variables)
             text = normalized(unit_name, text)
             steps.append(_Step(_action(old, text), instance.id, text, variables_id, variables))
     gone = before.keys() - {instance.id for instance in wanted.instances}
     return steps + [_Step(Action.DELETE, name) for name in sorted(gone)]
+
+
+def _variables_id(variables: Variables, last: _Step | None) -> str:
+    """Return the last ID if the values are the same, so that the unit file stays the same."""
+    if last and last.variables == variables:
+        return last.variables_id
+    return unit_variables.new_id()
 
 
 def _action(old: Unit | None, text: str) -> Action:
@@ -326,11 +332,7 @@ def _roll_out(
     early_deletions = _early_deletions(wanted, steps, units)
     changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
     claims = frozenset((FLEET, step.id) for step in steps)
-    # The unwanted units stay claimed until they have been deleted, at the end of this function.
-    after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
-    if not request.rollback:
-        after = replace(after, origin=request.origin)
-    after = replace(after, current=None) if request.remove else after.advanced(Revision(wanted))
+    after = _record_after(request, record, wanted, deletions)
     # A cluster that cannot take the variables refuses them here, before anything has changed.
     for step in changes:
         _put_variables(cluster, step)
@@ -369,6 +371,16 @@ def _roll_out(
         save(replace(after, claims=frozenset()))
 
 
+def _record_after(
+    request: DeployRequest, record: Record, wanted: Description, deletions: Sequence[_Step]
+) -> Record:
+    # The unwanted units stay claimed until they have been deleted, at the end of the run.
+    after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
+    if not request.rollback:
+        after = replace(after, origin=request.origin)
+    return replace(after, current=None) if request.remove else after.advanced(Revision(wanted))
+
+
 def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     """Carry out one step, and add the unit's own error to a failure.
 
@@ -381,20 +393,25 @@ def _apply(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     try:
         _start(cluster, step, timeout)
     except KeyboardInterrupt:
-        with uninterrupted(), suppress(FleetError):
-            if fleet_unit.can_write_data(step.text) and cluster.is_starting(step.unit, step.text):
-                fact = f"{step.unit} is not healthy yet, and keeps running"
-                raise Slow(f"{fact}: the command was interrupted") from None
+        _raise_if_writer_starts(cluster, step)
         raise
     except FleetError as error:
+        if step.action is not Action.CREATE:
+            raise
         # The undo will destroy a new unit, and `fleetctl journal` cannot find it after that. So its
         # last error is read now.
-        lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
+        lines = cluster.journal(step.unit)
         if causes := [line for line in lines if line.lower().startswith("error: ")]:
             raise FleetError(f"{step.id} did not start: {causes[-1][len('error: ') :]}") from error
-        if step.action is Action.CREATE:
-            error.hint = f"see `journalctl -u {step.unit}` on that machine" if lines else ""
+        error.hint = f"see `journalctl -u {step.unit}` on that machine" if lines else ""
         raise
+
+
+def _raise_if_writer_starts(cluster: FleetCluster, step: _Step) -> None:
+    with uninterrupted(), suppress(FleetError):
+        if fleet_unit.can_write_data(step.text) and cluster.is_starting(step.unit, step.text):
+            fact = f"{step.unit} is not healthy yet, and keeps running"
+            raise Slow(f"{fact}: the command was interrupted") from None
 
 
 def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:

@@ -1,6 +1,7 @@
 """The scheduler's state machine, which turns one event into placement and removal decisions.
 
-The rules, in order of priority:
+An *assignment* tells one machine what to do with a unit. Of the machines that have one, the
+*holder* is the one on which the unit is placed. The rules, in order of priority:
 
 1. A healthy unit is not moved, unless a goal or its own requirements demand it. A new leader that
    reads a converged registry makes no decisions.
@@ -148,22 +149,25 @@ class Scheduler:
         if job is None:
             job = self.cluster.add_job(unit)
         else:
-            self.cluster.clear_pending(job)
-            if unit.contents != job.unit.contents:
-                for member in moves.group_of(self.cluster, job):
-                    member.failed_moves.clear()
-            if unit.desired is JobState.INACTIVE and job.should_be_scheduled:
-                self.give_up_lost_data(job)
-            if unit.requirements != job.unit.requirements:
-                for machine_id in job.assignments:
-                    self.mark_freed(self.cluster.hosts[machine_id])
-            self.cluster.update_job(job, unit)
-            job.gone = False
+            self._update_job(job, unit)
         self.queue.append(job)
         if blocked := self.cluster.pending.get(unit.name):
             self.enqueue(blocked)
         self.enqueue_successors(job)
         return job
+
+    def _update_job(self, job: Job, unit: Unit) -> None:
+        self.cluster.clear_pending(job)
+        if unit.contents != job.unit.contents:
+            for member in moves.group_of(self.cluster, job):
+                member.failed_moves.clear()
+        if unit.desired is JobState.INACTIVE and job.should_be_scheduled:
+            self.give_up_lost_data(job)
+        if unit.requirements != job.unit.requirements:
+            for machine_id in job.assignments:
+                self.mark_freed(self.cluster.hosts[machine_id])
+        self.cluster.update_job(job, unit)
+        job.gone = False
 
     def give_up_lost_data(self, job: Job) -> None:
         home = self.cluster.homes.get(job.unit.name)
@@ -202,23 +206,28 @@ class Scheduler:
         follow if a conflict or a port excludes web@1 from certain machines (`excluded_hosts`).
         Other machines may be excluded for web@2, so it is tried too.
         """
-        cluster = self.cluster
         if not host.alive or host.machine.cordoned:
             return
-        for job in cluster.global_jobs.values():
+        self._assign_global_units(host)
+        for key, names in list(self.cluster.pending.items()):
+            waits_for_another = isinstance(key, str) and key != host.machine.id[:SHORT_ID_LENGTH]
+            if not waits_for_another:
+                self._retry_queue(names, host)
+
+    def _assign_global_units(self, host: MachineRecord) -> None:
+        for job in self.cluster.global_jobs.values():
             absent = job.should_be_scheduled and host.machine.id not in job.assignments
-            if absent and not cluster.infeasible_reason(host, job):
+            if absent and not self.cluster.infeasible_reason(host, job):
                 self.assign(job, host, "it is global")
-        for key, names in list(cluster.pending.items()):
-            # A queue with a string as its key waits for one machine or unit, not for capacity.
-            if isinstance(key, str) and key != host.machine.id[:SHORT_ID_LENGTH]:
-                continue
-            for job in [cluster.jobs[name] for name in names]:
-                if host.infeasible_reason(cluster.scheduling_class(job)):
-                    break
-                self.reconcile(job)
-                if job.pending_key is not None and not any(cluster.excluded_hosts(job)):
-                    break
+
+    def _retry_queue(self, names: Iterable[str], host: MachineRecord) -> None:
+        cluster = self.cluster
+        for job in [cluster.jobs[name] for name in names]:
+            if host.infeasible_reason(cluster.scheduling_class(job)):
+                break
+            self.reconcile(job)
+            if job.pending_key is not None and not any(cluster.excluded_hosts(job)):
+                break
 
     def on_assignments_observed(self, event: AssignmentsObserved) -> None:
         """Replace a unit's assignments and holder with those that the registry really has."""
@@ -350,19 +359,23 @@ class Scheduler:
             return
         if job.unit.requirements.machine_of and self.rejoin_peers(job):
             return
-        if reason := self.eviction_reason(job, host):
-            # An update may bring requirements that neither this machine nor any other meets. That
-            # update will be rolled back, so the old version is left running here.
-            is_updating = is_outdated and job.unit.name in self.cluster.updating
-            # In place of a move, `moves.plan` returns a string that says why there is none.
-            will_roll_back = is_updating and isinstance(moves.plan(self.cluster, job, host), str)
-            if will_roll_back or self.evict(job, host, reason):
-                return
+        reason = self.eviction_reason(job, host)
+        if reason and is_outdated and self._will_roll_back(job, host):
+            return  # The old version is left running here.
+        if reason and self.evict(job, host, reason):
+            return
         wanted, _ = self.assignment_for(job, machine_id)
         if assignment != wanted:
             self.assign(job, host, job.reason or "it is already running there", previous=host)
         if job.source or len(job.assignments) > 1:
             handover.follow(self, job, host)
+
+    def _will_roll_back(self, job: Job, host: MachineRecord) -> bool:
+        """Return whether an update that rules out `host` cannot move the unit elsewhere either."""
+        if job.unit.name not in self.cluster.updating:
+            return False
+        # In place of a move, `moves.plan` returns a string that says why there is none.
+        return isinstance(moves.plan(self.cluster, job, host), str)
 
     # Moves
 
@@ -383,16 +396,16 @@ class Scheduler:
                 has_data = moves.reason_to_stay(cluster, group)
                 if (has_data or job.failed_moves) and reason == _WRONG_METADATA:
                     return False
-            else:
-                if job in move.starting_first:
-                    is_handed_over = job.is_serving(host)
-                else:
-                    is_handed_over = not requirements.machine_of
-                if is_handed_over:
-                    handover.begin(self, move, reason)
-                    return True
+            elif self._is_handed_over(job, host, move):
+                handover.begin(self, move, reason)
+                return True
         self.unassign(job, host, reason, graceful=True)
         return True
+
+    def _is_handed_over(self, job: Job, host: MachineRecord, move: Move) -> bool:
+        if job in move.starting_first:
+            return job.is_serving(host)
+        return not job.unit.requirements.machine_of
 
     def start_replacement(self, job: Job, host: MachineRecord, assignment: Assignment) -> bool:
         """Start a unit's new version on another machine while the old version keeps running.
@@ -480,14 +493,16 @@ class Scheduler:
                     rollout.remaining.append(machine_id)
                 else:
                     self.assign(job, host, "it is global")
-        job.rollout = rollout if rollout.remaining else None
-        if job.rollout is not None:
-            rollout.in_progress = {
-                machine_id
-                for machine_id in updated
-                if machine_id not in was_down and not self.check_healthy(job, machine_id)
-            }
-            self.advance_rollout(job, rollout)
+        if not rollout.remaining:
+            job.rollout = None
+            return
+        job.rollout = rollout
+        rollout.in_progress = {
+            machine_id
+            for machine_id in updated
+            if machine_id not in was_down and not self.check_healthy(job, machine_id)
+        }
+        self.advance_rollout(job, rollout)
 
     def may_be_running(self, job: Job, machine_id: str) -> bool:
         """Return whether an update could interrupt the unit on this machine."""
@@ -556,17 +571,7 @@ class Scheduler:
         """
         cluster = self.cluster
         requirements = job.unit.requirements
-        for host in [cluster.hosts[machine_id] for machine_id in job.assignments]:
-            if host.alive and job.assignments[host.machine.id].desired is not JobState.INACTIVE:
-                reason = self.eviction_reason(job, host)
-                if not reason:
-                    self.place(job, host, "it kept running there")
-                    return
-                self.unassign(job, host, reason)
-        keeper = cluster.keepers.get(job.unit.name)
-        if keeper is not None and keeper.alive and not self.eviction_reason(job, keeper):
-            if keeper.machine.id not in job.assignments:  # Otherwise wait for its release.
-                self.place(job, keeper, "it kept running there")
+        if self._stay_where_assigned(job) or self._stay_with_keeper(job):
             return
         if requirements.replaces and (rival := cluster.mutual_replacement(job)):
             cluster.set_pending(job, rival)
@@ -579,6 +584,31 @@ class Scheduler:
             return
         if (job.destination or job.source) and self.continue_move(job):
             return
+        self._place_on_best_host(job)
+
+    def _stay_where_assigned(self, job: Job) -> bool:
+        """Place a unit on a live machine that still has it. Return whether there is one."""
+        cluster = self.cluster
+        for host in [cluster.hosts[machine_id] for machine_id in job.assignments]:
+            if host.alive and job.assignments[host.machine.id].desired is not JobState.INACTIVE:
+                reason = self.eviction_reason(job, host)
+                if not reason:
+                    self.place(job, host, "it kept running there")
+                    return True
+                self.unassign(job, host, reason)
+        return False
+
+    def _stay_with_keeper(self, job: Job) -> bool:
+        """Return whether a unit belongs on the machine that kept it, and place it there if so."""
+        keeper = self.cluster.keepers.get(job.unit.name)
+        if keeper is None or not keeper.alive or self.eviction_reason(job, keeper):
+            return False
+        if keeper.machine.id not in job.assignments:  # Otherwise wait for its release.
+            self.place(job, keeper, "it kept running there")
+        return True
+
+    def _place_on_best_host(self, job: Job) -> None:
+        cluster = self.cluster
         best = cluster.best_host(job)
         if best is None:
             # Units with the same requirements share a queue; see `retry_pending_on`.
@@ -586,7 +616,7 @@ class Scheduler:
             cluster.set_pending(job, (cluster.scheduling_class(job), ports, bool(excluded)))
             return
         host, candidates = best
-        strategy = "most loaded" if requirements.pack else "least loaded"
+        strategy = "most loaded" if job.unit.requirements.pack else "least loaded"
         self.place(job, host, f"{strategy} of {candidates} eligible machines")
 
     def continue_move(self, job: Job) -> bool:
