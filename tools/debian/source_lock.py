@@ -125,10 +125,19 @@ def _texts(
 
     These places are tried in order: `before`, which has the texts of the old notices.json; the file
     of the source package that has its `debian` directory; a binary package built from the source;
-    and another wanted version of the same source. Within this function, a text is "" until it is
+    and another wanted version of the same source. A text is "" until it is
     found.
     """
     texts = {source: before.get(str(source), "") for source in sorted(wanted)}
+    _fill_from_source_packages(texts, lock, catalogue)
+    _fill_from_binary_packages(texts, catalogue)
+    _fill_from_other_versions(texts)
+    return {str(source): text for source, text in texts.items() if text}
+
+
+def _fill_from_source_packages(
+    texts: dict[Source, str], lock: SourceLock, catalogue: Catalogue
+) -> None:
     packaging = {
         row.source: file.download(row.source)
         for row in lock.sources
@@ -141,20 +150,24 @@ def _texts(
         if download.sha256 not in absent:
             path = blob_path(catalogue.store, download.sha256)
             texts[source] = copyrights.from_source(path, download.name)
+
+
+def _fill_from_binary_packages(texts: dict[Source, str], catalogue: Catalogue) -> None:
     still_missing = [source for source, text in texts.items() if not text]
     for source, package in _binaries(still_missing, catalogue):
         # `fetch_available` returns the files that it could not get, so an empty result is success.
         if not texts[source] and not catalogue.fetch_available([package]):
             path = blob_path(catalogue.store, package.sha256)
             texts[source] = copyrights.from_binary(path, package.name)
-    # As a last resort, use the notice of another version of the same source.
+
+
+def _fill_from_other_versions(texts: dict[Source, str]) -> None:
     others = {source.name: (source.version, text) for source, text in texts.items() if text}
     for source in texts:
         if texts[source] or source.name not in others:
             continue
         version, text = others[source.name]
         texts[source] = f"This is the notice of version {version}, in place of its own.\n\n{text}"
-    return {str(source): text for source, text in texts.items() if text}
 
 
 def _binaries(

@@ -82,9 +82,8 @@ def build(step: guest.Step) -> None:
         key = "" if any(module.path in unsigned for module in own) else key_id(certificate)
         text = module_list(own, facts, key, hashlib.sha256(certificate).hexdigest())
         part_nodes = parts.setdefault(part, [])
-        for driver, shipped in files.items():
-            if driver.extension == extension:
-                part_nodes += (nodes[path] for path in shipped)
+        own_files = (shipped for driver, shipped in files.items() if driver.extension == extension)
+        part_nodes += (nodes[path] for shipped in own_files for path in shipped)
         part_nodes.append(file(f"{LISTS}/{part}", text.encode(), _ORIGIN))
         part_nodes.append(licences.archive(f"kernel-modules-{part}", _notices(own, facts)))
     if unsigned:
@@ -211,14 +210,18 @@ def _omitted_firmware(
     packages = (p for p in step.packages if "firmware" in p["name"] or "brand" in p["sets"])
     available = _files_of((package["name"] for package in packages), step)
     real_paths = debian.firmware_files(available, [Needs(firmware=tuple(names))])
-    exact_names = (name for name in names if "*" not in name)
-    if missing := sorted(name for name in exact_names if f"{FIRMWARE}/{name}" not in real_paths):
-        guest.progress(f"no package has the firmware {', '.join(missing)}")
+    _report_missing_firmware(names, real_paths)
     return [
         file(path, content(available, real), available[real].origin)
         for path, real in real_paths.items()
         if path not in tree
     ]
+
+
+def _report_missing_firmware(names: Iterable[str], found: Mapping[str, str]) -> None:
+    exact_names = (name for name in names if "*" not in name)
+    if missing := sorted(name for name in exact_names if f"{FIRMWARE}/{name}" not in found):
+        guest.progress(f"no package has the firmware {', '.join(missing)}")
 
 
 def _files_of(packages: Iterable[str], step: guest.Step) -> dict[str, Node]:

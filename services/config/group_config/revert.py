@@ -81,24 +81,32 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
         system.run(systemctl.unit_command("reset-failed", *names), quiet=True)
     for command in units.reload_commands(restored):
         system.run(command)
+    _resume_units(undo, system)
+    if is_cut_off:
+        _reconnect(undo, store, system)
+    has_new_rules = undo.reachable and undo.firewall not in (None, kernel.firewall(system))
+    if has_new_rules and health.lost_paths(system, undo.reachable, _RECONNECT_S):
+        kernel.remove_new_firewall_rules(undo.firewall or [], system)
+    _reload_templates(restored, store, system)
+    return restored
+
+
+def _resume_units(undo: Undo, system: System) -> None:
     for verb, chosen in (
         ("restart", [name for name in undo.running if name in undo.touched]),
         ("start", [name for name in undo.running if name not in undo.touched]),
     ):
         if chosen:
             system.run(systemctl.unit_command(verb, *chosen), LONG_TIMEOUT_S)
-    if is_cut_off:
-        _reconnect(undo, store, system)
-    has_new_rules = undo.reachable and undo.firewall not in (None, kernel.firewall(system))
-    if has_new_rules and health.lost_paths(system, undo.reachable, _RECONNECT_S):
-        kernel.remove_new_firewall_rules(undo.firewall or [], system)
+
+
+def _reload_templates(restored: list[str], store: Store, system: System) -> None:
     state = store.state()
     renderer = Renderer(store, system, store.wanted(state))
     templates = [Resource(**fields) for fields in state.templates if fields["dest"] in restored]
     for template in templates:
         renderer.request_reload(template)
     renderer.reload(templates)
-    return restored
 
 
 def _reconnect(undo: Undo, store: Store, system: System) -> None:

@@ -148,11 +148,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why nothing on the machine reads a file, or "" if something may."""
-    machine = setup.machine
-    for prefix, name in _DAEMON_USERS.items():
-        user = machine.accounts.users.get(name)
-        if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, os.R_OK)):
-            return f"the user {name} may not read {obstacle}: use mode 0644, or the group {name}"
+    if reason := _why_daemon_cannot_read(path, setup):
+        return reason
     directory, _, name = path.rpartition("/")
     # For /etc/cron.d/backup, these are that path and /etc/cron.d, but neither /etc nor /.
     places = [path, *map(str, PurePosixPath(path).parents)][:-2]
@@ -168,6 +165,15 @@ def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     if name in setup.words:  # A unit or script mentions the file's name, and so may read it.
         return ""
     return _why_wrong_suffix(directory, name)
+
+
+def _why_daemon_cannot_read(path: str, setup: ProvisionedMachine) -> str:
+    machine = setup.machine
+    for prefix, name in _DAEMON_USERS.items():
+        user = machine.accounts.users.get(name)
+        if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, os.R_OK)):
+            return f"the user {name} may not read {obstacle}: use mode 0644, or the group {name}"
+    return ""
 
 
 def _may_have_program(program: str, setup: ProvisionedMachine) -> bool:
@@ -232,12 +238,7 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
     the config gives the file to the user, or if the directory is ~/.cache, ~/.config or ~/.local.
     """
     machine = setup.machine
-    # Only the accounts of people: system users have UIDs below 1000, and 65534 is nobody.
-    users = (
-        user
-        for user in machine.accounts.users.values()
-        if (user.uid >= 1000 and user.uid != 65534) or user.name == DEFAULT_USER
-    )
+    users = (user for user in machine.accounts.users.values() if _is_person(user.name, user.uid))
     homes = {machine.resolve(user.home): user for user in users}
     found: dict[str, tuple[str, str]] = {}
     for path in (*setup.intent.paths, *setup.intent.directories):
@@ -262,6 +263,11 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
             f"such as podman: list it and the directories below it as directories that {name} owns"
         )
         yield about_file(path, text)
+
+
+def _is_person(name: str, uid: int) -> bool:
+    # System users have UIDs below 1000, and 65534 is nobody.
+    return (uid >= 1000 and uid != 65534) or name == DEFAULT_USER
 
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:

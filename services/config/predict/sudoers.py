@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from services.config.desired import DEFAULT_USER
@@ -56,10 +56,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     has_unknown_text = any(machine.content(path) and not machine.text(path) for path in paths)
     if not has_unknown_text:
         yield from _unknown_names(lines, setup)
-        for name in dict.fromkeys((DEFAULT_USER, *setup.intent.users)):
-            user = machine.accounts.users.get(name)
-            if user and user.uid and (reason := _why_denied(user, lines, setup)):
-                yield Notice(f"{name} cannot use sudo: {reason}", (name,))
+        yield from _denied_users(lines, setup)
 
 
 def is_valid(line: str) -> bool:
@@ -118,9 +115,33 @@ def _unknown_names(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[No
                 yield about_file(line.path, text + did_you_mean(suggestion), name)
 
 
+def _denied_users(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[Notice]:
+    for name in dict.fromkeys((DEFAULT_USER, *setup.intent.users)):
+        user = setup.machine.accounts.users.get(name)
+        if user and user.uid and (reason := _why_denied(user, lines, setup)):
+            yield Notice(f"{name} cannot use sudo: {reason}", (name,))
+
+
 def _why_denied(user: Account, lines: list[_Line], setup: ProvisionedMachine) -> str:
     """Return why a user has no usable rule, if the config means it to have one."""
     groups = setup.machine.accounts.groups_of(user)
+    rules, authenticate = _rules_for(user, groups, lines)
+    if not rules:
+        return f"no rule in {MAIN} or {DIRECTORY} names it" if user.name == DEFAULT_USER else ""
+    # The last rule that matches a command wins, and a rule for ALL matches every command.
+    last = max((n for n, (_, rule) in enumerate(rules) if rule.endswith("ALL")), default=0)
+    if user.has_password or not authenticate or any("NOPASSWD" in rule for _, rule in rules[last:]):
+        return ""
+    return (
+        f"its rule in {rules[last][0]} asks for a password, and it has none: "
+        f"set a password, or add a rule with NOPASSWD to {DIRECTORY}"
+    )
+
+
+def _rules_for(
+    user: Account, groups: Iterable[str], lines: list[_Line]
+) -> tuple[list[tuple[str, str]], bool]:
+    """Return the path and the commands of each rule for a user, and its `authenticate` flag."""
     own = {user.name, f"#{user.uid}", "ALL", *(f"%{group}" for group in groups)}  # its names
     authenticate = True
     rules = []
@@ -134,13 +155,4 @@ def _why_denied(user: Account, lines: list[_Line], setup: ProvisionedMachine) ->
                 authenticate = "!authenticate" not in defaults["flags"]
         elif (rule := _RULE.fullmatch(line.text)) and own & set(_names(rule["users"])):
             rules.append((line.path, rule["commands"]))
-    if not rules:
-        return f"no rule in {MAIN} or {DIRECTORY} names it" if user.name == DEFAULT_USER else ""
-    # The last rule that matches a command wins, and a rule for ALL matches every command.
-    last = max((n for n, (_, rule) in enumerate(rules) if rule.endswith("ALL")), default=0)
-    if user.has_password or not authenticate or any("NOPASSWD" in rule for _, rule in rules[last:]):
-        return ""
-    return (
-        f"its rule in {rules[last][0]} asks for a password, and it has none: "
-        f"set a password, or add a rule with NOPASSWD to {DIRECTORY}"
-    )
+    return rules, authenticate

@@ -129,16 +129,8 @@ def inspect(request: Request) -> Response:
             "Names": {name: _resolve(name) for name in fields["Names"]},
             "Addresses": _addresses(),
             "Volumes": inventory.all_volumes(),
-            "Mounts": [
-                [container.name, container.image, *mount, mount.path in container.image_volumes]
-                for container, *_ in store.records()
-                for mount in container.mounts
-            ],
-            "Aliases": [
-                [container.name, joined.name, joined.aliases]
-                for container, *_ in store.records()
-                for joined in container.settings.networks
-            ],
+            "Mounts": _all_mounts(),
+            "Aliases": _all_aliases(),
             "Contents": {
                 source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
                 for source, found in contents.items()
@@ -149,6 +141,22 @@ def inspect(request: Request) -> Response:
             "DockerVolumes": storage.docker_volumes(),
         }
     )
+
+
+def _all_mounts() -> list[list[object]]:
+    return [
+        [container.name, container.image, *mount, mount.path in container.image_volumes]
+        for container, *_ in store.records()
+        for mount in container.mounts
+    ]
+
+
+def _all_aliases() -> list[list[object]]:
+    return [
+        [container.name, joined.name, joined.aliases]
+        for container, *_ in store.records()
+        for joined in container.settings.networks
+    ]
 
 
 def check(request: Request) -> Response:

@@ -9,7 +9,7 @@ place of fleet's settings, as they do in fleetd.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -56,13 +56,7 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     has_data = etcd.customized and etcd_options.has_data()
     member = None
     if etcd.wanted or has_data:
-        member = _member(etcd_options)
-        if fleet is not None:  # The member's own settings have no user.
-            member = replace(member, username=fleet.username, password=fleet.password)
-        if not given.endpoints:
-            member = overridden(member, given)
-        elif given.username:
-            member = replace(member, username=given.username, password=given.password)
+        member = _with_credentials(_member(etcd_options), fleet, given)
     cluster: Connection | None = None
     if given.endpoints:
         cluster = overridden(_known(given.endpoints, member, fleet), given)
@@ -70,21 +64,36 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
         # A learner does not serve the lock, so the other members are the fallback.
         others = secure.endpoints if secure else etcd_options.cluster_urls
         peers = others if etcd.active else ()
-        cluster = replace(member, endpoints=tuple(dict.fromkeys((*member.endpoints, *peers))))
+        cluster = _with_fallbacks(member, peers)
     elif fleet is not None:
         cluster = overridden(fleet, given)
     elif etcd.customized:
         # A worker that shares the members' config never runs etcd, but the config names them.
-        local = _member(etcd_options)
-        endpoints = tuple(dict.fromkeys((*local.endpoints, *etcd_options.cluster_urls)))
-        cluster = overridden(replace(local, endpoints=endpoints), given)
+        members = _with_fallbacks(_member(etcd_options), etcd_options.cluster_urls)
+        cluster = overridden(members, given)
     elif given != _NO_SETTINGS:
         cluster = overridden(Connection(), given)
-    if (
-        etcd_options.is_proxy()
-    ):  # It answers in a member's name, but the quorum does not depend on it.
+    # A proxy answers in a member's name, but the quorum does not depend on it.
+    if etcd_options.is_proxy():
         return EtcdSetup(cluster)
     return EtcdSetup(cluster, member, etcd.active)
+
+
+def _with_credentials(
+    member: Connection, fleet: Connection | None, given: Connection
+) -> Connection:
+    """Add fleet's user to the local member's connection, and then locksmith's settings."""
+    if fleet is not None:  # The member's own settings have no user.
+        member = replace(member, username=fleet.username, password=fleet.password)
+    if not given.endpoints:
+        return overridden(member, given)
+    if given.username:
+        return replace(member, username=given.username, password=given.password)
+    return member
+
+
+def _with_fallbacks(connection: Connection, urls: Iterable[str]) -> Connection:
+    return replace(connection, endpoints=tuple(dict.fromkeys((*connection.endpoints, *urls))))
 
 
 def _has_others(fleet: Connection | None, member: Connection) -> bool:
