@@ -103,10 +103,7 @@ def update(
     if first > (cuts or 1):
         raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
     if before and after:
-        _, old_version = _parse_release(before)
-        _, new_version = _parse_release(after)
-        if old_version == new_version:
-            raise click.UsageError(f"{before} and {after} are the same release")
+        _require_different(before, after)
     bios = firmware == "bios"
     with scenario(brand=brand) as context:
         if from_channel and from_previous.exists(context):
@@ -134,6 +131,13 @@ def update(
         else:
             first_update = route.versions[1]
             run_update(route.setup, first_update, context.log, Fault(fault) if fault else None)
+
+
+def _require_different(before: str, after: str) -> None:
+    _, old_version = _parse_release(before)
+    _, new_version = _parse_release(after)
+    if old_version == new_version:
+        raise click.UsageError(f"{before} and {after} are the same release")
 
 
 def _parse_release(text: str) -> routes.Published:

@@ -131,9 +131,7 @@ class Report:
             if lines
         ]
         if diffs:
-            for change in self.changes:
-                for diff in (change.scripts or {}).values():
-                    parts.append("\n".join(map(printable, diff.expandtabs().split("\n"))))
+            parts += _printable_diffs(self.changes)
         return "\n\n".join(parts)
 
 
@@ -142,24 +140,14 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
     by_key: dict[tuple[str, str, str], PackageChange] = {}
     for relocked in (lock for lock in plan.locks if lock.is_used):
         arch_catalogue = catalogue.for_architecture(relocked.architecture)
-        old = {package.name: package for package in relocked.before.packages}
         new = {package.name: package for package in relocked.after.packages}
-        pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
-        pairs = [(was, now) for was, now in pairs if _differ(was, now)]
+        pairs = _changed_pairs(relocked.before.packages, new)
         paths = _download(pairs, arch_catalogue)
         controls = arch_catalogue.controls(new.values())
         for was, now in pairs:
             if now is None:
                 assert was is not None
-                shipped = bool(sources.shipped_sets(was))
-                change = PackageChange(
-                    was.name,
-                    source="",
-                    before=was.version,
-                    after="",
-                    sets=was.sets,
-                    shipped=shipped,
-                )
+                change = _removal(was)
             else:
                 change = _compare(was, now, paths, controls, plan.required.get(now.name, ""))
             key = change.name, change.before, change.after
@@ -169,6 +157,26 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
                 key = change.name, change.before, change.after
             by_key.setdefault(key, change)
     return tuple(by_key[key] for key in sorted(by_key))
+
+
+def _removal(was: LockedPackage) -> PackageChange:
+    shipped = bool(sources.shipped_sets(was))
+    return PackageChange(
+        was.name,
+        source="",
+        before=was.version,
+        after="",
+        sets=was.sets,
+        shipped=shipped,
+    )
+
+
+def _changed_pairs(
+    before: Iterable[LockedPackage], new: Mapping[str, LockedPackage]
+) -> list[tuple[LockedPackage | None, LockedPackage | None]]:
+    old = {package.name: package for package in before}
+    pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
+    return [(was, now) for was, now in pairs if _differ(was, now)]
 
 
 def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
@@ -329,6 +337,12 @@ def _fix_lines(package_changes: Iterable[PackageChange]) -> Iterator[str]:
     for source in sorted(fixes):
         if fixes[source]:
             yield f"{source}: {', '.join(fixes[source])}"
+
+
+def _printable_diffs(package_changes: Iterable[PackageChange]) -> Iterator[str]:
+    for change in package_changes:
+        for diff in (change.scripts or {}).values():
+            yield "\n".join(map(printable, diff.expandtabs().split("\n")))
 
 
 def _wrapped(line: str) -> str:

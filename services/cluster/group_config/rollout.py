@@ -1,5 +1,6 @@
 """The rollout: a state machine that turns a snapshot and the time into transactions.
 
+A *layer* is one revision of one group's config. A *target* tells a machine which layers to run.
 The states of a machine:
 
     live          while its fleetd holds a lease
@@ -116,15 +117,7 @@ class Rollout:
             elif self._is_ready(node):
                 survey.ready.append(node)
         survey.ready.sort(key=self._position)
-        for node in survey.ready:
-            # `wanted` returns the layers that a machine should run, apart from trials. A machine
-            # that has already failed with exactly those layers has given up, and gets no order.
-            if not snapshot.has_given_up(node):
-                order = _Order(node, snapshot.wanted(node))
-                if self._needs_no_turn(node, order.layers):
-                    survey.immediate[node.id] = order
-                elif order.layers != node.status.layers:
-                    survey.behind.append(order)
+        self._add_orders(survey)
         if snapshot.turn:
             changes += self._end_turn(snapshot.turn, nodes.get(snapshot.turn.machine))
             survey.immediate.pop(snapshot.turn.machine, None)
@@ -136,6 +129,19 @@ class Rollout:
             changes.append(self._give(order, turn=True))
             survey.immediate.pop(order.node.id, None)
         return changes + [self._give(order, turn=False) for order in survey.immediate.values()]
+
+    def _add_orders(self, survey: _Survey) -> None:
+        """Add to `survey` the orders for its ready machines, apart from trials."""
+        for node in survey.ready:
+            # `wanted` returns the layers that a machine should run, apart from trials. A machine
+            # that has already failed with exactly those layers has given up, and gets no order.
+            if self._snapshot.has_given_up(node):
+                continue
+            order = _Order(node, self._snapshot.wanted(node))
+            if self._needs_no_turn(node, order.layers):
+                survey.immediate[node.id] = order
+            elif order.layers != node.status.layers:
+                survey.behind.append(order)
 
     # Machines
 
@@ -267,9 +273,14 @@ class Rollout:
         if not (node and reason and turn.group):
             yield Change(self._snapshot.unchanged(*guarded_keys), deletes=(keys.TURN,))
             return
-        stored = self._snapshot.history(turn.group)
         key = keys.GROUPS + turn.group
-        puts = []
+        puts = tuple((key, history.encode(stored)) for stored in self._failed(turn, node, reason))
+        deletes = keys.TURN, keys.TARGETS + node.id
+        yield Change(self._snapshot.unchanged(*guarded_keys, key), puts, deletes)
+
+    def _failed(self, turn: Turn, node: Node, reason: str) -> Iterator[History]:
+        """Yield the group's history with the trial's revision marked as failed, if it has that."""
+        stored = self._snapshot.history(turn.group)
         for revision in stored.revisions:
             if revision.number == turn.revision:
                 failed = replace(
@@ -279,9 +290,7 @@ class Rollout:
                     address=node.status.address[:_MAX_REASON],
                     reason=reason[:_MAX_REASON],
                 )
-                puts.append((key, history.encode(stored.update(failed))))
-        deletes = keys.TURN, keys.TARGETS + node.id
-        yield Change(self._snapshot.unchanged(*guarded_keys, key), tuple(puts), deletes)
+                yield stored.update(failed)
 
     def _why_lost(self, node: Node) -> str:
         """Return why a machine that is applying its target is given up, or an empty string."""

@@ -64,26 +64,34 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     others = [host for host in hosts if host != address]
     surveyed = survey.take(others, paths)
     may_found = bool(token) and address in hosts
-    founding = InitialCluster(tuple(hosts), existing=False, token=token)
-    if surveyed.quorum:
-        etcd, members = surveyed.quorum
-        own = _member_at(address, members)
-        if own is None:
-            return _join_as_learner(etcd, address, members, paths)
-        if own.has_started:
-            _check_is_gone(etcd, own, members)
-        elif not own.is_founder:
-            return _existing(members)  # The entry has been added for this machine already.
-        elif may_found:
-            return founding
-        # Two cases are left, and in both this machine needs a new ID:
-        # - The entry has started, and this machine has lost its votes and its log.
-        # - The entry is a founder's, but this machine may not found the cluster. The machine may be
-        #   a survivor of an earlier cluster with the same IDs, and the members may have heard from
-        #   its old etcd under this ID.
-        etcd.remove(own)
-        members.remove(own)
+    founding = InitialCluster(tuple(hosts), existing=False, token=token) if may_found else None
+    if not surveyed.quorum:
+        return _enter_without_quorum(address, hosts, surveyed, founding)
+    etcd, members = surveyed.quorum
+    own = _member_at(address, members)
+    if own is None:
         return _join_as_learner(etcd, address, members, paths)
+    if own.has_started:
+        _check_is_gone(etcd, own, members)
+    elif not own.is_founder:
+        return _existing(members)  # The entry has been added for this machine already.
+    elif founding is not None:
+        return founding
+    # Two cases are left, and in both this machine needs a new ID:
+    # - The entry has started, and this machine has lost its votes and its log.
+    # - The entry is a founder's, but this machine may not found the cluster. The machine may be
+    #   a survivor of an earlier cluster with the same IDs, and the members may have heard from
+    #   its old etcd under this ID.
+    etcd.remove(own)
+    members.remove(own)
+    return _join_as_learner(etcd, address, members, paths)
+
+
+def _enter_without_quorum(
+    address: str, hosts: Sequence[str], surveyed: Survey, founding: InitialCluster | None
+) -> InitialCluster:
+    """Return how etcd has to start. `founding` is None if this machine must not found a cluster."""
+    others = [host for host in hosts if host != address]
     # No member has a quorum, so the member list cannot be changed. This machine may start only if
     # every running etcd lists it as a member that has never started. It also waits for a host that
     # refuses TLS or runs only fleetd, because that host may belong to a cluster that has run.
@@ -94,7 +102,7 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     if entries and not any(own and own.is_founder for own in entries):
         # The entry is not a founder's, so `etcdctl member add` has made a place for this machine.
         return _existing(next(iter(surveyed.views.values())))
-    if not may_found:
+    if founding is None:
         raise _no_quorum(surveyed, others)
     most_are_blank = 1 + len(surveyed.blank) > len(hosts) // 2  # This machine counts too.
     if not entries and not most_are_blank:

@@ -61,16 +61,7 @@ def _enable(name: str, units: UnitFiles, directory: str, seen: set[str]) -> None
     if real in seen or not units.path(name):  # an extension can provide the unit
         return
     seen.add(real)
-    if units.is_masked(name):
-        raise ValueError("it is masked or empty")
-    if real != name and not units.path(name).startswith("/usr/"):
-        raise ValueError(f"it is an alias: enable {real}")
-    path = units.path(real)
-    if machine.is_missing(path):
-        raise ValueError(f"{path} links to a file that does not exist")
-    for entry in unit_file.entries(machine.text(path)):
-        if entry.kind is unit_file.Kind.BAD_SECTION:
-            raise ValueError(f'the section header "{entry.line}" lacks its "]"')
+    path = _checked_path(name, real, units)
     if "@." in real and (default := install_values(real, "DefaultInstance", units)):
         real = real.replace("@.", f"@{default[-1]}.")
     for link in _links(real, units):
@@ -88,15 +79,25 @@ def _enable(name: str, units: UnitFiles, directory: str, seen: set[str]) -> None
             _enable(other, units, directory, seen)
 
 
+def _checked_path(name: str, real: str, units: UnitFiles) -> str:
+    """Return the file of the unit `real`. Raises ValueError if `name` cannot be enabled."""
+    machine = units.machine
+    if units.is_masked(name):
+        raise ValueError("it is masked or empty")
+    if real != name and not units.path(name).startswith("/usr/"):
+        raise ValueError(f"it is an alias: enable {real}")
+    path = units.path(real)
+    if machine.is_missing(path):
+        raise ValueError(f"{path} links to a file that does not exist")
+    for entry in unit_file.entries(machine.text(path)):
+        if entry.kind is unit_file.Kind.BAD_SECTION:
+            raise ValueError(f'the section header "{entry.line}" lacks its "]"')
+    return path
+
+
 def _links(name: str, units: UnitFiles) -> Iterator[str]:
     """Yield the symlinks that enable a unit, relative to the unit directory."""
-    suffix = name.rpartition(".")[2]
-    if suffix not in ("mount", "automount", "swap", "slice"):  # these ignore Alias=
-        for alias in install_values(name, "Alias", units):
-            if not (is_valid_name(alias) and alias.endswith(f".{suffix}")):
-                raise ValueError(f"Alias={alias} must be a unit name that ends in .{suffix}")
-            if template_of(alias) != template_of(name):
-                yield alias
+    yield from _aliases(name, units)
     for key, kind in DEPENDENCIES.items():
         for target in install_values(name, key, units):
             if not is_valid_name(target):
@@ -104,6 +105,17 @@ def _links(name: str, units: UnitFiles) -> Iterator[str]:
             if "@." in name and "@" not in target:
                 raise ValueError("it is a template without a DefaultInstance")
             yield f"{target}.{kind}/{name}"
+
+
+def _aliases(name: str, units: UnitFiles) -> Iterator[str]:
+    suffix = name.rpartition(".")[2]
+    if suffix in ("mount", "automount", "swap", "slice"):  # these ignore Alias=
+        return
+    for alias in install_values(name, "Alias", units):
+        if not (is_valid_name(alias) and alias.endswith(f".{suffix}")):
+            raise ValueError(f"Alias={alias} must be a unit name that ends in .{suffix}")
+        if template_of(alias) != template_of(name):
+            yield alias
 
 
 def _disable(name: str, units: UnitFiles, directory: str) -> None:

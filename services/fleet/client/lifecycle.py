@@ -1,4 +1,7 @@
-"""Changing the desired state of submitted units, and waiting for it. All raise FleetError."""
+"""Changing the desired state of submitted units, and waiting for it. All raise FleetError.
+
+A unit's desired state is `inactive`, `loaded` (on a machine, but not started) or `launched`.
+"""
 
 from __future__ import annotations
 
@@ -129,7 +132,7 @@ def activate(
     dead: list[str] = []  # Those that are launched already, but have to be started again.
     for unit in units:
         name = unit["name"]
-        states = before.get(unit["name"], ())
+        states = before.get(name, ())
         if outcomes.get(name) is Outcome.ACTIVATED:
             triggered.append(unit)
         elif desired(unit) != state:
@@ -151,9 +154,7 @@ def activate(
             before=waiting.start_times(states),
         )
     set_desired(client, changing, state)
-    for name in dead:
-        if not client.act(name, "start"):
-            raise FleetError(f"Unable to start unit {name} again", "stop it first")
+    _start_again(client, dead)
     non_global = _report_globals(client, triggered, command)
     if not wait.block:
         _report_triggered(client, non_global, command)
@@ -162,6 +163,12 @@ def activate(
         waiting.for_stopped(client, wait, stopping, gone=False)  # `load` stops a launched unit.
     waiting.for_current_streaming(client, wait, non_global, state)
     waiting.for_goals(client, wait, goals)
+
+
+def _start_again(client: Client, names: Sequence[str]) -> None:
+    for name in names:
+        if not client.act(name, "start"):
+            raise FleetError(f"Unable to start unit {name} again", "stop it first")
 
 
 def await_started(client: Client, wait: Wait, name: str, is_global: bool) -> None:

@@ -51,20 +51,27 @@ def find(running: Tree, new: Tree, root: Path = Path("/")) -> Iterator[Hidden]:
         if shipped == running.get(path) or shipped.kind == "dir":
             continue
         if path.startswith("/etc/"):
-            if path in _ALWAYS_MERGED or path.startswith(f"{ca_store.STORE}/"):
-                continue
-            local = _local(root, path, running)
-            if local != running.get(path) and not _same_content(local, shipped):
-                yield Hidden(path, path, "modified" if local else "deleted")
-        elif (name := path.removeprefix("/usr/lib/")).startswith(_OVERRIDDEN):
-            override_path = f"/etc/{name}"
-            local = _local(root, override_path, running)
-            if (
-                local
-                and local != running.get(override_path)
-                and not _leads_to(local, shipped, path)
-            ):
-                yield Hidden(path, override_path, "overridden")
+            yield from _covered(path, shipped, running, root)
+        else:
+            yield from _overridden(path, shipped, running, root)
+
+
+def _covered(path: str, shipped: File, running: Tree, root: Path) -> Iterator[Hidden]:
+    if path in _ALWAYS_MERGED or path.startswith(f"{ca_store.STORE}/"):
+        return
+    local = _local(root, path, running)
+    if local != running.get(path) and not _same_content(local, shipped):
+        yield Hidden(path, path, "modified" if local else "deleted")
+
+
+def _overridden(path: str, shipped: File, running: Tree, root: Path) -> Iterator[Hidden]:
+    name = path.removeprefix("/usr/lib/")
+    if not name.startswith(_OVERRIDDEN):
+        return
+    override_path = f"/etc/{name}"
+    local = _local(root, override_path, running)
+    if local and local != running.get(override_path) and not _leads_to(local, shipped, path):
+        yield Hidden(path, override_path, "overridden")
 
 
 def read(path: Path) -> File | None:

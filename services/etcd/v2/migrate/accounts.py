@@ -84,24 +84,33 @@ def was_enabled(tree: Tree) -> bool:
 
 def _narrowed(tree: Tree, role: str, patterns: dict[str, list[str] | None]) -> Iterator[str]:
     """Warn about each pattern that allows less here than in the source."""
-    readable = [pattern for pattern in patterns.get("read") or () if pattern]
     for access in ("read", "write"):
         for pattern in filter(None, patterns.get(access) or ()):
-            prefix = f"role {role} will allow less with the {access} pattern {pattern}"
-            node = tree.find((b"1", *split(pattern.encode())))
-            is_directory = node is not None and node.children is not None
-            if "*" in pattern[:-1]:
-                yield f"{prefix}, because only a final * is special"
-            elif not pattern.endswith("*") and is_directory:
-                lost_ability = "list" if access == "read" else "add in-order keys to"
-                children = f"{pattern.rstrip('/')}/*"
-                if not _includes(patterns.get(access) or [], children):
-                    yield (
-                        f"{prefix}, which is a directory: to {lost_ability} it, run "
-                        f"etcdctl role grant {role} --path '{children}' --{access}"
-                    )
-            elif access == "write" and not _includes(readable, pattern):
-                yield f"{prefix}: prevValue and prevIndex need read permission too"
+            if reason := _why_narrowed(tree, role, patterns, access, pattern):
+                yield f"role {role} will allow less with the {access} pattern {pattern}{reason}"
+
+
+def _why_narrowed(
+    tree: Tree, role: str, patterns: dict[str, list[str] | None], access: str, pattern: str
+) -> str:
+    """Return the end of the warning about one of a role's patterns, or "" if it needs none."""
+    node = tree.find((b"1", *split(pattern.encode())))
+    is_directory = node is not None and node.children is not None
+    if "*" in pattern[:-1]:
+        return ", because only a final * is special"
+    if not pattern.endswith("*") and is_directory:
+        children = f"{pattern.rstrip('/')}/*"
+        if _includes(patterns.get(access) or [], children):
+            return ""
+        lost_ability = "list" if access == "read" else "add in-order keys to"
+        return (
+            f", which is a directory: to {lost_ability} it, run "
+            f"etcdctl role grant {role} --path '{children}' --{access}"
+        )
+    readable = [other for other in patterns.get("read") or () if other]
+    if access == "write" and not _includes(readable, pattern):
+        return ": prevValue and prevIndex need read permission too"
+    return ""
 
 
 def _includes(patterns: list[str], wanted: str) -> bool:
@@ -151,6 +160,7 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
 async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) -> list[str]:
     """Say what writing `todo` changes for anonymous clients, new users and holders of `roles`."""
     is_enabled = await etcd.auth.enabled()
+    when = "" if is_enabled else " once authentication is enabled"
     changes = []
     for name, after in todo.roles.items():
         if name == _GUEST:
@@ -160,7 +170,6 @@ async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) 
         else:
             continue
         before = await etcd.auth.permissions(name) if name in roles else ()
-        when = "" if is_enabled else " once authentication is enabled"
         if gained := _beyond(after, before):
             changes.append(f"the import lets {who} {gained}{when}")
         if lost := _beyond(before, after):
@@ -208,25 +217,35 @@ async def write(etcd: Client, todo: Accounts) -> None:
     users = await etcd.auth.users()
     roles = await etcd.auth.roles()
     for name, permissions in todo.roles.items():
-        await etcd.kv.put(_marker("role", name), b"")
-        if name not in roles:
-            await etcd.auth.add_role(name)
-        for extra in set(await etcd.auth.permissions(name)) - permissions:
-            await etcd.auth.revoke_permission(name, extra.key, extra.range_end)
-        for permission in permissions:
-            await etcd.auth.grant_permission(name, permission)
-        await _finish(etcd, "role", name, set(await etcd.auth.permissions(name)) == permissions)
+        await _write_role(etcd, name, permissions, exists=name in roles)
     for name, user in todo.users.items():
-        await etcd.kv.put(_marker("user", name), b"")
-        if name not in users:  # The random password is replaced below.
-            await etcd.auth.add_user(name, secrets.token_hex() if user.password else None)
-        if user.password:  # Only this request accepts a password that is already hashed.
-            hashed = base64.b64encode(user.password.encode()).decode()
-            request = rpc_pb2.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
-            await etcd.call(methods.USER_CHANGE_PASSWORD, request)
-        for role in sorted(user.roles):
-            await etcd.auth.grant_role(name, role)
-        await _finish(etcd, "user", name, set(await etcd.auth.roles_of(name)) == user.roles)
+        await _write_user(etcd, name, user, exists=name in users)
+
+
+async def _write_role(
+    etcd: Client, name: str, permissions: frozenset[Permission], *, exists: bool
+) -> None:
+    await etcd.kv.put(_marker("role", name), b"")
+    if not exists:
+        await etcd.auth.add_role(name)
+    for extra in set(await etcd.auth.permissions(name)) - permissions:
+        await etcd.auth.revoke_permission(name, extra.key, extra.range_end)
+    for permission in permissions:
+        await etcd.auth.grant_permission(name, permission)
+    await _finish(etcd, "role", name, set(await etcd.auth.permissions(name)) == permissions)
+
+
+async def _write_user(etcd: Client, name: str, user: User, *, exists: bool) -> None:
+    await etcd.kv.put(_marker("user", name), b"")
+    if not exists:  # The random password is replaced below.
+        await etcd.auth.add_user(name, secrets.token_hex() if user.password else None)
+    if user.password:  # Only this request accepts a password that is already hashed.
+        hashed = base64.b64encode(user.password.encode()).decode()
+        request = rpc_pb2.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
+        await etcd.call(methods.USER_CHANGE_PASSWORD, request)
+    for role in sorted(user.roles):
+        await etcd.auth.grant_role(name, role)
+    await _finish(etcd, "user", name, set(await etcd.auth.roles_of(name)) == user.roles)
 
 
 async def _finish(etcd: Client, kind: str, name: str, is_verified: bool) -> None:
