@@ -20,7 +20,7 @@ from release.repository.state import State
 from release.rules.fields import PRUNED
 from release.rules.model import PublishedState
 from services.lib.release.version import Version
-from services.lib.trust.layout import Channel, parse_delta, release_role
+from services.lib.trust.layout import Channel, Offer, parse_delta, release_role
 
 _DOCUMENTS = (".json", ".json.xz", ".md", ".txt", ".config", ".pem", ".sh", ".ipxe")
 
@@ -72,21 +72,26 @@ def plan(state: State, decided: PublishedState) -> list[Pruning]:
         for offer in reversed(channel.offers):
             if offer.version not in decided.channels[name].pruned:
                 continue
-            needed_for_deltas: list[str] = []
-            if offer.version in delta_sources:
-                needed_for_deltas = [
-                    blob.name for variant in offer.all_files for blob in (variant.slot, variant.uki)
-                ]
             role = state.roles[release_role(name, offer.version)].signed
-            files = tuple(
-                file
-                for path, file in role.targets.items()
-                if not path.endswith(_DOCUMENTS)
-                and path.rpartition("/")[2] not in needed_for_deltas
-            )
+            files = _removable_files(role, offer, is_delta_source=offer.version in delta_sources)
             if files:
                 prunings.append(Pruning(name, offer.version, files))
     return prunings
+
+
+def _removable_files(
+    role: Targets, offer: Offer, *, is_delta_source: bool
+) -> tuple[TargetFile, ...]:
+    needed_for_deltas: list[str] = []
+    if is_delta_source:
+        needed_for_deltas = [
+            blob.name for variant in offer.all_files for blob in (variant.slot, variant.uki)
+        ]
+    return tuple(
+        file
+        for path, file in role.targets.items()
+        if not path.endswith(_DOCUMENTS) and path.rpartition("/")[2] not in needed_for_deltas
+    )
 
 
 def apply(edit: Edit, pruning: Pruning) -> None:

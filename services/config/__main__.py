@@ -93,9 +93,7 @@ def main() -> int:
         provisioner.start_network(metadata)
         if metadata.user_data is not None:
             progress.announce(progress.Stage.WAITING, "waiting for the network")
-    waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
-    interim_report = provisioner.report if applied else waiting
-    interim_report.save()
+    _save_interim_report(provisioner, applied=applied)
     sd_notify("READY=1")
 
     # The boot goes on from here, so the network can come up.
@@ -113,9 +111,7 @@ def main() -> int:
         # No server will report the machine's addresses, so read them from its interfaces.
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if not platform.metadata_urls:
-        # Without a cloud's NAT, the private address is also the public address.
-        public = nonempty_addresses(public_ipv4=metadata.addresses.get("private_ipv4"))
-        metadata = metadata.merge(Metadata(addresses=public))
+        metadata = _with_private_address_as_public(metadata)
     provisioner.apply_metadata(metadata, final=True)
     if platform.name == "azure":
         _report_to_azure(provisioner)
@@ -128,6 +124,17 @@ def main() -> int:
     # `fail` reports the problems that it is given. Usually there are none.
     provisioner.fail(sources.erase_applied_config(platform, system))
     provisioner.fail(State().erase_applied_config(record.is_applied))
+    return _finish(provisioner, machine)
+
+
+def _save_interim_report(provisioner: Provisioner, *, applied: bool) -> None:
+    waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
+    interim_report = provisioner.report if applied else waiting
+    interim_report.save()
+
+
+def _finish(provisioner: Provisioner, machine: LocalMachine) -> int:
+    """Print the findings, run the commands, and return the exit status."""
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
     _log_lockouts(machine)
@@ -207,6 +214,12 @@ def _wait_for_addresses(system: sources.System) -> dict[str, str]:
             return addresses
         time.sleep(1 / polls_per_s)
     return {}
+
+
+def _with_private_address_as_public(metadata: Metadata) -> Metadata:
+    # Without a cloud's NAT, the private address is also the public address.
+    public = nonempty_addresses(public_ipv4=metadata.addresses.get("private_ipv4"))
+    return metadata.merge(Metadata(addresses=public))
 
 
 def _persist_user_data(metadata: Metadata, provisioner: Provisioner) -> Metadata:

@@ -7,7 +7,7 @@ after a power cut the same command completes the work.
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -74,13 +74,7 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     image = record.load_image(machine)
     current = history.capture(machine)
     skipped = {*saved.skipped, *current.skipped} - saved.files.keys()
-    wanted: dict[str, EtcFile | None] = {}
-    for path in sorted({*saved.files, *current.files} - skipped):
-        entry = entry_in(saved, path, image)
-        if entry is None and path.startswith(_HOST_KEYS):
-            continue
-        if path in current.skipped or entry != entry_in(current, path, image):
-            wanted[path] = entry
+    wanted = _differing_files(saved, current, image, skipped)
     disk_keys = [path for path, entry in wanted.items() if disks.holds_key(machine, path, entry)]
     wanted = {path: entry for path, entry in wanted.items() if path not in disk_keys}
     disk_warnings = disks.in_use(machine)
@@ -101,6 +95,20 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
         disk_warnings[name] for name in sorted(disk_warnings.keys() - disks.in_use(machine).keys())
     ]
     return Reverted(list(wanted), sorted(skipped), deleted, disk_keys, warnings)
+
+
+def _differing_files(
+    saved: Changes, current: Changes, image: Snapshot, skipped: Set[str]
+) -> dict[str, EtcFile | None]:
+    """Return what each path that has to change is in the snapshot, or None if it is absent."""
+    wanted: dict[str, EtcFile | None] = {}
+    for path in sorted({*saved.files, *current.files} - skipped):
+        entry = entry_in(saved, path, image)
+        if entry is None and path.startswith(_HOST_KEYS):
+            continue
+        if path in current.skipped or entry != entry_in(current, path, image):
+            wanted[path] = entry
+    return wanted
 
 
 def rebase(machine: LocalFiles, saved: Changes, paths: Collection[str], image: Snapshot) -> None:

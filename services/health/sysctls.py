@@ -188,15 +188,7 @@ def _path(name: str) -> str:
 
 def _settings(root: Path) -> Iterator[_Setting]:
     """Yield all settings in the order in which they apply, or none if the owner has no file."""
-    by_name = {}
-    for directory in _DIRECTORIES:
-        place = root / directory / "sysctl.d"
-        if not place.is_dir():
-            continue
-        for name in os.listdir(place):
-            if name.endswith(".conf") and not name.startswith("."):
-                by_name[name] = place / name
-    files = [path for _, path in sorted(by_name.items()) if path.is_file()]
+    files = _files(root)
     own = [path for path in files if _is_owners(root, path)]
     if not own:
         return
@@ -206,6 +198,19 @@ def _settings(root: Path) -> Iterator[_Setting]:
             name, equals, value = (part.strip() for part in line.partition("="))
             if equals and not name.startswith(("#", ";")):
                 yield _Setting(name, value, shown, path in own)
+
+
+def _files(root: Path) -> list[Path]:
+    """Return the sysctl.d files that are in effect, in the order in which they apply."""
+    by_name = {}
+    for directory in _DIRECTORIES:
+        place = root / directory / "sysctl.d"
+        if not place.is_dir():
+            continue
+        for name in os.listdir(place):
+            if name.endswith(".conf") and not name.startswith("."):
+                by_name[name] = place / name
+    return [path for _, path in sorted(by_name.items()) if path.is_file()]
 
 
 def _is_owners(root: Path, path: Path) -> bool:

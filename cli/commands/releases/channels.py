@@ -93,12 +93,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     for violation in violations:
         click.echo(f"{violation.channel} breaks a rule: {violation}")
     _print_lacking(lacking)
-    for name in selected_brand.lines:
-        if name not in state.channel_names():
-            click.echo(f"{name} is defined in brand.toml, but not published yet")
-        elif end := selected_brand.support_end(name):
-            has = "has had no support since" if end <= now().date() else "has no support from"
-            click.echo(f"{name} {has} {end}")
+    _print_brand_channels(selected_brand, state)
     for address in behind:
         suggest(
             f"{address} is behind, so its machines see an older state",
@@ -107,6 +102,15 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     click.echo(
         ", ".join(f"{role} expires {time_left(time, now())}" for role, time in expiry.items())
     )
+
+
+def _print_brand_channels(brand: Brand, state: State) -> None:
+    for name in brand.lines:
+        if name not in state.channel_names():
+            click.echo(f"{name} is defined in brand.toml, but not published yet")
+        elif end := brand.support_end(name):
+            has = "has had no support since" if end <= now().date() else "has no support from"
+            click.echo(f"{name} {has} {end}")
 
 
 def _print_lacking(lacking: Sequence[Lack]) -> None:
@@ -135,6 +139,15 @@ def _print_releases(
     if any(offer.architectures for _, offer in currents):
         for name, offer in currents:
             click.echo(f"{offer.version} in {name} is for {' and '.join(offer.architecture_names)}")
+    _print_qualifications(passed)
+    _print_withdrawals(entries)
+    warn_without_images(state, state.channel_names())
+    for name, offer in currents:
+        if offer.barrier:
+            click.echo(f"{offer.version} in {name} has the barrier {offer.barrier}")
+
+
+def _print_qualifications(passed: Mapping[tuple[str, Version], Record | None]) -> None:
     for (name, version), record in passed.items():
         # `record` has the results of the release's checks, and its `policy` is set if the channel
         # required checks. The EXEMPT channels (alpha) never require checks, so a release without a
@@ -145,16 +158,15 @@ def _print_releases(
             click.echo(f"{version} in {name} has these results: {record.summary()}")
         elif name not in EXEMPT:
             click.echo(f"{version} entered {name} without qualification")
+
+
+def _print_withdrawals(entries: Sequence[tuple[str, Channel | None]]) -> None:
     for name, channel in entries:
         for withdrawal in channel.withdrawn if channel else ():
             when = f"{withdrawal.when:%Y-%m-%d}"
             click.echo(
                 f"{withdrawal.version} was withdrawn from {name} on {when}: {withdrawal.why}"
             )
-    warn_without_images(state, state.channel_names())
-    for name, offer in currents:
-        if offer.barrier:
-            click.echo(f"{offer.version} in {name} has the barrier {offer.barrier}")
 
 
 def warn_without_images(state: State, names: Iterable[str]) -> None:

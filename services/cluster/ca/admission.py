@@ -234,26 +234,32 @@ def check_join(
     if previous is None:
         return join_token
     if previous.revoked:
-        if join_token.created <= previous.revoked:
-            hint = "only a token that was created after the eviction admits it again"
-            raise RequestError(REVOKED, "this machine has been evicted", hint)
-        has_trusted_ca_key = previous.role == MEMBER and previous.issuer in state.trust.cas
-        if not previous.cleared or has_trusted_ca_key:
-            raise RequestError(409, "the eviction of this machine has not finished", "try again")
+        _check_readmission(state, previous, join_token)
     elif previous.role == MEMBER:
         hint = "give this machine its own /etc/machine-id, or evict that member"
         raise RequestError(NOT_ENROLLED, "this machine's ID belongs to a member", hint)
     elif state.has(f"machines/{machine_id}") and not token.matches(proof, previous.proof):
-        if not _is_awaited(state.others.get(f"machines/{machine_id}", b"")):
-            hint = "after a reset, this ends within a minute; a clone needs its own /etc/machine-id"
-            raise RequestError(409, "a running machine has this machine's ID", hint)
-        if address != previous.address:
-            message = (
-                f"since a restore, the cluster waits for this machine's ID at {previous.address}"
-            )
-            hint = f"run `fleetctl evict --keep-token {machine_id[:8]}`, and use a new token"
-            raise RequestError(409, message, hint)
+        _check_takeover(state, machine_id, previous, address)
     return join_token
+
+
+def _check_readmission(state: State, previous: Enrollment, join_token: JoinToken) -> None:
+    if join_token.created <= previous.revoked:
+        hint = "only a token that was created after the eviction admits it again"
+        raise RequestError(REVOKED, "this machine has been evicted", hint)
+    has_trusted_ca_key = previous.role == MEMBER and previous.issuer in state.trust.cas
+    if not previous.cleared or has_trusted_ca_key:
+        raise RequestError(409, "the eviction of this machine has not finished", "try again")
+
+
+def _check_takeover(state: State, machine_id: str, previous: Enrollment, address: str) -> None:
+    if not _is_awaited(state.others.get(f"machines/{machine_id}", b"")):
+        hint = "after a reset, this ends within a minute; a clone needs its own /etc/machine-id"
+        raise RequestError(409, "a running machine has this machine's ID", hint)
+    if address != previous.address:
+        message = f"since a restore, the cluster waits for this machine's ID at {previous.address}"
+        hint = f"run `fleetctl evict --keep-token {machine_id[:8]}`, and use a new token"
+        raise RequestError(409, message, hint)
 
 
 def _plan_join(

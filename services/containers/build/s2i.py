@@ -11,7 +11,7 @@ import os
 import posixpath
 import re
 import shutil
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -74,25 +74,23 @@ Script = bytes | str
 
 def scripts_at(url: str, image_root: Path, names: Collection[str] = SCRIPTS) -> dict[str, Script]:
     """Return the scripts that exist at an image://, file:// or HTTP URL."""
+    scripts = {name: _script_at(url, image_root, name) for name in names}
+    return {name: script for name, script in scripts.items() if script is not None}
+
+
+def _script_at(url: str, image_root: Path, name: str) -> Script | None:
     scheme, _, directory = url.partition("://")
-    found: dict[str, Script] = {}
-    for name in names:
-        path = posixpath.join("/", directory, name)
-        if scheme == "image":
-            inside = image_root / path.lstrip("/")
-            if inside.is_symlink() or inside.is_file():
-                found[name] = path
-        elif scheme == "file":
-            if os.path.isfile(path):
-                found[name] = Path(path).read_bytes()
-        elif urls.parse_http(url):
-            base, mark, query = url.partition("?")
-            if (content := urls.download(f"{base.rstrip('/')}/{name}{mark}{query}")) is not None:
-                found[name] = content
-        else:
-            hint = "use image://, file://, http:// or https://"
-            raise Invalid(f"cannot get scripts from {urls.shown(url)}", hint)
-    return found
+    path = posixpath.join("/", directory, name)
+    if scheme == "image":
+        inside = image_root / path.lstrip("/")
+        return path if inside.is_symlink() or inside.is_file() else None
+    if scheme == "file":
+        return Path(path).read_bytes() if os.path.isfile(path) else None
+    if urls.parse_http(url):
+        base, mark, query = url.partition("?")
+        return urls.download(f"{base.rstrip('/')}/{name}{mark}{query}")
+    hint = "use image://, file://, http:// or https://"
+    raise Invalid(f"cannot get scripts from {urls.shown(url)}", hint)
 
 
 def scripts_in(source: Path) -> dict[str, Script]:
@@ -136,17 +134,19 @@ def remove_ignored(source: Path) -> None:
     for parent, directories, names in os.walk(source):
         for name in [*directories, *names]:
             path = Path(parent, name)
-            parts = path.relative_to(source).parts
-            verdicts = [
-                ignore
-                for ignore, patterns in rules
-                if len(patterns) == len(parts) and all(map(fnmatchcase, parts, patterns))
-            ]
-            if verdicts and verdicts[-1]:
-                if path.is_dir() and not path.is_symlink():
-                    shutil.rmtree(path)
-                else:
-                    path.unlink()
+            if not _is_ignored(path.relative_to(source).parts, rules):
+                continue
+            if path.is_dir() and not path.is_symlink():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+
+
+def _is_ignored(parts: tuple[str, ...], rules: list[tuple[bool, list[str]]]) -> bool:
+    for ignore, patterns in reversed(rules):
+        if len(patterns) == len(parts) and all(map(fnmatchcase, parts, patterns)):
+            return ignore
+    return False
 
 
 def _ignore_rule(line: str) -> tuple[bool, list[str]]:
@@ -179,12 +179,7 @@ def containerfile(
     if variables:
         pairs = zip(variables, arguments, strict=True)
         lines.append("ENV " + " ".join(f'{name}="${argument}"' for name, argument in pairs))
-    if (context / "scripts").exists():
-        lines.append(f"COPY --chown={user} scripts {destination}/scripts")
-    if (context / "artifacts.tar").exists():
-        lines.append(f"ADD --chown={user} artifacts.tar {destination}/artifacts/")
-    elif (context / "artifacts").exists():
-        lines.append(f"COPY --chown={user} artifacts {destination}/artifacts")
+    lines += _copy_lines(context, user, destination)
     command = [script_path(builder, "run", scripts["run"])] if "run" in scripts else []
     if "assemble" in scripts:
         lines += [f"COPY --chown={user} src {destination}/src", f"USER {user}"]
@@ -196,10 +191,7 @@ def containerfile(
         if not command:
             start = recipes.start(source)
             command = ["/bin/sh", "-c", start.command]
-            if start.programs:
-                checks = [f"command -v {program}" for program in start.programs]
-                print_and_fail = f"! echo The builder has no {start.programs[0]}"
-                steps.append(" || ".join([*checks, print_and_fail]))
+            steps += _require_one_of(start.programs)
         lines += [f"RUN {json.dumps(['/bin/sh', '-c', step])}" for step in steps]
         port = {**builder.environment, **variables}["PORT"]
         if port.isdecimal():
@@ -208,3 +200,24 @@ def containerfile(
     if command:
         lines.append(f"CMD {json.dumps(command)}")
     return "\n".join(lines) + "\n", arguments
+
+
+def _copy_lines(context: Path, user: str, destination: str) -> list[str]:
+    """Return the lines that put the scripts and artifacts of a context into the image."""
+    lines = []
+    if (context / "scripts").exists():
+        lines.append(f"COPY --chown={user} scripts {destination}/scripts")
+    if (context / "artifacts.tar").exists():
+        lines.append(f"ADD --chown={user} artifacts.tar {destination}/artifacts/")
+    elif (context / "artifacts").exists():
+        lines.append(f"COPY --chown={user} artifacts {destination}/artifacts")
+    return lines
+
+
+def _require_one_of(programs: Sequence[str]) -> list[str]:
+    """Return a shell command that fails unless the builder has one of the programs, if any."""
+    if not programs:
+        return []
+    checks = [f"command -v {program}" for program in programs]
+    print_and_fail = f"! echo The builder has no {programs[0]}"
+    return [" || ".join([*checks, print_and_fail])]

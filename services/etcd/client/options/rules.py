@@ -67,6 +67,15 @@ def check(values: Mapping[str, Any]) -> None:
 def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
     """Yield a message for each broken rule. It names every flag that the rule depends on."""
     by_flag = {name.replace("_", "-"): value for name, value in values.items()}
+    yield from _timing_conflicts(by_flag)
+    yield from _bootstrap_conflicts(by_flag)
+    for name in ("compact-hash-check-time", "experimental-compact-hash-check-time"):
+        if not by_flag[name]:
+            yield f"--{name} must be >0 (set to 0s)"
+    yield from _tls_conflicts(by_flag)
+
+
+def _timing_conflicts(by_flag: Mapping[str, Any]) -> Iterator[str]:
     heartbeat = by_flag["heartbeat-interval"]
     election = by_flag["election-timeout"]
     if heartbeat == 0 or 5 * heartbeat > election:
@@ -79,6 +88,9 @@ def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
             f"--election-timeout[{election}ms] is too long, and should be set less than "
             f"{_MAX_ELECTION_MS}ms"
         )
+
+
+def _bootstrap_conflicts(by_flag: Mapping[str, Any]) -> Iterator[str]:
     methods = [f"--{name}" for name in _BOOTSTRAP_METHODS if by_flag[name]]
     if len(methods) > 1:
         yield f"{' and '.join(methods)} are mutually exclusive"
@@ -90,9 +102,9 @@ def _conflicts(values: Mapping[str, Any]) -> Iterator[str]:
         )
     if bool(by_flag["discovery-token"]) != bool(by_flag["discovery-endpoints"]):
         yield "both --discovery-token and --discovery-endpoints must be set"
-    for name in ("compact-hash-check-time", "experimental-compact-hash-check-time"):
-        if not by_flag[name]:
-            yield f"--{name} must be >0 (set to 0s)"
+
+
+def _tls_conflicts(by_flag: Mapping[str, Any]) -> Iterator[str]:
     for name, needed in (
         ("strict-cert-auth", "client-cert-auth"),
         ("strict-cert-auth-deferred", "strict-cert-auth"),
@@ -147,16 +159,19 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
     parsed = sources.ParsedFlags(values, frozenset(option.field for option in options.values()))
     if parsed.lacks_advertised_urls and not ("proxy" in unreadable or "ETCD_ADDR" in variables):
         messages.append(sources.ADVERTISE_REQUIRED)
+    yield from _unlisted_name(variables, values["initial_cluster"])
+    for message in messages:
+        named = [BY_NAME[flag].env for flag in re.findall(_FLAG, message)]
+        # Blame the first of the rule's variables that the user has set.
+        variable = next((env for env in named if env in variables), named[0])
+        yield variable, re.sub(_FLAG, lambda flag: BY_NAME[flag[1]].env, message)
+
+
+def _unlisted_name(variables: Mapping[str, str], cluster: str) -> Iterator[tuple[str, str]]:
     name = variables.get("ETCD_NAME", "")
-    cluster = values["initial_cluster"]
     members = [member.partition("=")[0].strip() for member in cluster.split(",")]
     has_placeholder = re.search(r"[$%{<]", name + "".join(members))
     is_checkable = name and "=" in cluster and not has_placeholder
     is_proxy = variables.get("ETCD_PROXY", "off") != "off"
     if is_checkable and not is_proxy and name not in members:
         yield "ETCD_NAME", f"ETCD_INITIAL_CLUSTER has no member named {name}"
-    for message in messages:
-        named = [BY_NAME[flag].env for flag in re.findall(_FLAG, message)]
-        # Blame the first of the rule's variables that the user has set.
-        variable = next((env for env in named if env in variables), named[0])
-        yield variable, re.sub(_FLAG, lambda flag: BY_NAME[flag[1]].env, message)
