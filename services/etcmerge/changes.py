@@ -29,18 +29,23 @@ def find(machine: LocalFiles, image: Snapshot) -> Iterator[tuple[str, str]]:
     """Yield the path and state of every file that differs from the image's, sorted by path."""
     conflicts = record.load(machine).conflicts
     for path in sorted({*paths(machine), *image}):
-        file = machine.path(path)
-        shipped = image.get(path)
-        if shipped is None and not file.is_symlink():
-            if not file.is_dir():
-                yield path, "added"
-            continue
-        local = machine.read(path)
-        directory, _, name = path.rpartition("/")
-        entry = local or shipped
-        if directory == ca_store.STORE and entry and certificates.is_generated(name, entry):
-            continue
-        if local is None or shipped is None:
-            yield path, "deleted" if local is None else "added"
-        elif local != shipped:
-            yield path, "conflict" if path in conflicts else "modified"
+        if state := _state_of(machine, path, image):
+            yield path, "conflict" if state == "modified" and path in conflicts else state
+
+
+def _state_of(machine: LocalFiles, path: str, image: Snapshot) -> str:
+    """Return "added", "deleted" or "modified", or "" if the path is no change."""
+    file = machine.path(path)
+    shipped = image.get(path)
+    if shipped is None and not file.is_symlink():
+        return "" if file.is_dir() else "added"
+    local = machine.read(path)
+    directory, _, name = path.rpartition("/")
+    entry = local or shipped
+    if directory == ca_store.STORE and entry and certificates.is_generated(name, entry):
+        return ""
+    if local is None:
+        return "deleted"
+    if shipped is None:
+        return "added"
+    return "modified" if local != shipped else ""

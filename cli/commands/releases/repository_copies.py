@@ -152,19 +152,7 @@ def restore(
     came_from_copy = not copies or (repo.store.directory / COPY).exists()
     if came_from_copy and served_copies.forget(repo.store):
         log("note: the list of served copies may have come with the backup, so it is not restored")
-    paths_in_copies: set[str] = set()
-    for origin in copies:
-        log(f"read {origin}")
-        with DelayedProgressBar("copying") as bar:
-            sizes = origin.sizes()
-            paths_in_copies.update(sizes)
-            bar.set_total(sum(sizes.values()))
-            is_served = bool(served) and origin is copies[0]
-            statements_to_list = recovery.take_copy(
-                repo, origin, copies, bar.advance, log, is_served=is_served
-            )
-            for path in statements_to_list:
-                _list_statement(repo, path)
+    paths_in_copies = _take_copies(repo, copies, first_is_served=bool(served))
     if lost := recovery.lost_packages(repo, paths_in_copies):
         log(f"warning: the package archive, which hotfixes need, has {_describe_damage(lost)}")
     else:
@@ -172,13 +160,7 @@ def restore(
     if served:
         recovery.resume_from_served(repo, now())
     else:
-        change = recovery.move_past_lost_state(repo, now(), log, pause=not no_pause)
-        repo.deliver(click.get_current_context().params)
-        print_effect(change, dry_run=False)
-        if not no_pause:
-            for channel in change.before.channels.values():
-                _suggest_resuming(channel)
-        log("warning: repeat the promotions, withdrawals and barriers that came after the backup")
+        _go_on_from_backup(repo, pause=not no_pause)
     if damaged := recovery.damaged_files(repo) + lost:
         raise DamagedError(
             f"{repo.store.directory} takes changes again, but has {_describe_damage(damaged)}",
@@ -218,6 +200,36 @@ def _catch_up(repository: Repository, *, checksum: bool, as_json: bool) -> None:
     if as_json:
         rows = [{"destination": address, **asdict(done)} for address, done in reports.items()]
         click.echo(json.dumps({"copies": rows}, indent=2))
+
+
+def _take_copies(
+    repo: Repository, copies: list[ShellDirectory], *, first_is_served: bool
+) -> set[str]:
+    """Restore the repository's files from the copies, and return the paths that those have."""
+    paths_in_copies: set[str] = set()
+    for origin in copies:
+        log(f"read {origin}")
+        with DelayedProgressBar("copying") as bar:
+            sizes = origin.sizes()
+            paths_in_copies.update(sizes)
+            bar.set_total(sum(sizes.values()))
+            is_served = first_is_served and origin is copies[0]
+            statements_to_list = recovery.take_copy(
+                repo, origin, copies, bar.advance, log, is_served=is_served
+            )
+            for path in statements_to_list:
+                _list_statement(repo, path)
+    return paths_in_copies
+
+
+def _go_on_from_backup(repo: Repository, *, pause: bool) -> None:
+    change = recovery.move_past_lost_state(repo, now(), log, pause=pause)
+    repo.deliver(click.get_current_context().params)
+    print_effect(change, dry_run=False)
+    if pause:
+        for channel in change.before.channels.values():
+            _suggest_resuming(channel)
+    log("warning: repeat the promotions, withdrawals and barriers that came after the backup")
 
 
 def _describe_damage(names: Sequence[str]) -> str:

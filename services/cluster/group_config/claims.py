@@ -34,21 +34,33 @@ async def deny_by_default(registry: Store, *guards: Guard) -> None:
         if await registry.get([_ALLOWED, records.BOUND_GROUPS]):
             return
         snapshot = await store.read(registry)
-        writes = []
-        live = {machine.id: machine.metadata for machine in await Registry(registry).machines()}
-        for node in snapshot.nodes().values():
-            if metadata := _to_store(snapshot, node, live.get(node.id, node.metadata)):
-                key = OVERRIDES + node.id
-                item = (await registry.get([key])).get(key)
-                fields = changes.load(item.value) if item and item.value else {}
-                fields["metadata"] = {**metadata, **fields.get("metadata", {})}
-                put = key, changes.dump(fields)
-                writes.append(Change(guards=(*undecided, *snapshot.unchanged(key)), puts=(put,)))
+        writes = await _metadata_writes(registry, snapshot, undecided)
         if not writes or all(await registry.commit(writes)):
             denial = Change(guards=undecided, puts=((records.BOUND_GROUPS, _MARK),))
             if all(await registry.commit([denial])):
                 return
     raise StoreError("too many concurrent changes of the machines' metadata", "try again")
+
+
+async def _metadata_writes(
+    registry: Store, snapshot: Snapshot, guards: tuple[Guard, ...]
+) -> list[Change]:
+    writes = []
+    live = {machine.id: machine.metadata for machine in await Registry(registry).machines()}
+    for node in snapshot.nodes().values():
+        if metadata := _to_store(snapshot, node, live.get(node.id, node.metadata)):
+            key = OVERRIDES + node.id
+            put = key, await _overrides_with(registry, key, metadata)
+            writes.append(Change(guards=(*guards, *snapshot.unchanged(key)), puts=(put,)))
+    return writes
+
+
+async def _overrides_with(registry: Store, key: str, metadata: Mapping[str, str]) -> bytes:
+    """Return the overrides at `key`, with the entries of `metadata` that they do not set yet."""
+    item = (await registry.get([key])).get(key)
+    fields = changes.load(item.value) if item and item.value else {}
+    fields["metadata"] = {**metadata, **fields.get("metadata", {})}
+    return changes.dump(fields)
 
 
 def _to_store(snapshot: Snapshot, node: Node, effective: Mapping[str, str]) -> dict[str, str]:

@@ -69,17 +69,21 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
                     atomic = False
                     undo.pop_all()
             except (OSError, LookupError, ValueError, OverflowError, StrakeError) as error:
-                reason = error.message if isinstance(error, StrakeError) else _reason(error)
-                text = f"cannot {step}: {reason}"
-                is_critical = step.critical if isinstance(step, Run) else True
-                if atomic and is_critical:
+                text = f"cannot {step}: {_reason(error)}"
+                if atomic and _is_critical(step):
                     raise ConfigError(text) from error
                 failures.append(text)
         undo.pop_all()
     return tuple(failures)
 
 
+def _is_critical(step: Step) -> bool:
+    return step.critical if isinstance(step, Run) else True
+
+
 def _reason(error: Exception) -> str:
+    if isinstance(error, StrakeError):
+        return error.message
     if isinstance(error, OSError):
         return (error.strerror or str(error)).lower()
     if isinstance(error, LookupError):
@@ -230,11 +234,7 @@ def _write(step: Write, path: Path, undo: ExitStack | None) -> None:
     if step.append and path.is_symlink():
         raise ConfigError("it is not a regular file, so its content cannot be kept")
     previous = path.lstat() if path.exists() and not path.is_symlink() else None
-    if previous and step.exclusive and path.read_bytes() != step.content:
-        raise ConfigError("the file exists and `overwrite` is not set")
-    kept = path.read_bytes() if previous and step.append else b""
-    is_appended_already = step.resumed and kept.endswith(step.content)
-    content = kept if is_appended_already else kept + step.content
+    content = _content_over_existing(step, path) if previous else step.content
     _remember(path, undo)
     default_mode = stat.S_IMODE(previous.st_mode) if previous else 0o644
     with files.atomic_writer(path, mode=default_mode if step.mode is None else step.mode) as file:
@@ -246,6 +246,15 @@ def _write(step: Write, path: Path, undo: ExitStack | None) -> None:
         if step.mode is not None:
             file.flush()
             os.fchmod(file.fileno(), step.mode)  # chown and write clear the set-user-ID bit
+
+
+def _content_over_existing(step: Write, path: Path) -> bytes:
+    """Return the new content of a file that exists. Raises ConfigError if it may not change."""
+    if step.exclusive and path.read_bytes() != step.content:
+        raise ConfigError("the file exists and `overwrite` is not set")
+    kept = path.read_bytes() if step.append else b""
+    is_appended_already = step.resumed and kept.endswith(step.content)
+    return kept if is_appended_already else kept + step.content
 
 
 def _validate(step: Write) -> None:

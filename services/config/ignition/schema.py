@@ -422,10 +422,16 @@ class SchemaFilter:
                 self._report.warn((*path, key), f"key {key} is read as {name}")
             values[name] = self.apply(item, known[name], (*path, key))
         result = {key: values[key] for key in known if values.get(key) is not None}
-        for key, intended in ignored.items():
-            if problem := unused.danger(kind, key, intended, result, self._version):
-                self._report.error(path, problem)
+        self._report_dangers(ignored, result, kind, path)
         return result
+
+    def _report_dangers(
+        self, ignored: Mapping[str, str], kept: Mapping[str, Any], kind: str, path: Path
+    ) -> None:
+        """Report the unsafe ones of the `ignored` keys, each mapped to the key it resembles."""
+        for key, intended in ignored.items():
+            if problem := unused.danger(kind, key, intended, kept, self._version):
+                self._report.error(path, problem)
 
     def _hint(self, key: str, kind: str, known: Mapping[str, str]) -> str:
         if key in self._schema[kind]:

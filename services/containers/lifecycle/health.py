@@ -83,10 +83,9 @@ def wait(
         if closed:
             failure = f"it does not listen on port {closed[0]}"
         else:
-            # podman counts each failure of its own check. So after a failure, that check runs again
-            # only once an uncounted probe has passed.
-            failure = problem(container, address, is_counted=False) if has_failed else ""
-            failure = failure or problem(container, address)
+            failure = (
+                _problem_again(container, address) if has_failed else problem(container, address)
+            )
             has_failed = bool(failure)
         if not pid or network.process_of(container.name) != pid:
             raise exited(container, since)
@@ -102,6 +101,15 @@ def wait(
         if failure and 0 < timeout <= elapsed:
             raise _unhealthy(container, f"after {timeout:.0f} s, {failure}", TimedOut)
         time.sleep(min(_MIN_INTERVAL_S + elapsed / 20, _MAX_INTERVAL_S))
+
+
+def _problem_again(container: Container, address: str) -> str:
+    """Repeat the checks after a failure.
+
+    podman counts each failure of its own check. So that check runs again only once an uncounted
+    probe has passed.
+    """
+    return problem(container, address, is_counted=False) or problem(container, address)
 
 
 def listens(container: Container) -> bool:

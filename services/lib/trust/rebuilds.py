@@ -89,9 +89,8 @@ def require(
     latest = datetime.datetime.now(datetime.UTC) + CLOCK_TOLERANCE
     error = None
     for batch in _candidates(session, version, owners, kept):
-        for key, bundle in batch:
-            if rebuild := statements.verified(bundle, key, version):
-                rebuilds_by_key.setdefault(key, []).append(rebuild)
+        for key, rebuild in _verified(batch, version):
+            rebuilds_by_key.setdefault(key, []).append(rebuild)
         digests_by_rebuilder: dict[Rebuilder, list[_Digests]] = {
             rebuilder: [] for rebuilder in rebuilders
         }
@@ -104,6 +103,14 @@ def require(
             return
     if error:
         raise error
+
+
+def _verified(
+    batch: Iterable[tuple[bytes, bytes]], version: Version
+) -> Iterator[tuple[bytes, statements.Rebuild]]:
+    for key, bundle in batch:
+        if rebuild := statements.verified(bundle, key, version):
+            yield key, rebuild
 
 
 def shortfall(
@@ -123,20 +130,7 @@ def shortfall(
     short_files = {name for name, count in counts.items() if count < required}
     if not short_files:
         return None
-    silent = []
-    reasons = []
-    disputed = False
-    for rebuilder, built in found.items():
-        lacking = short_files - agreed[rebuilder]
-        if different := {name for name in lacking for digests in built if digests.get(name)}:
-            reasons.append(f"{rebuilder.name} got another digest for {_some(different)}")
-            disputed = True
-        elif lacking and built:
-            reasons.append(f"{rebuilder.name} has not built {_some(lacking)}")
-        elif lacking:
-            silent.append(rebuilder.name)
-    if silent:
-        reasons.append(f"no statement from {', '.join(silent)}")
+    reasons, disputed = _why_short(short_files, agreed, found)
     signed = min(counts.values())
     hint = (
         "ask the vendor and the rebuilder why the builds differ"
@@ -152,6 +146,29 @@ def shortfall(
         signed,
         disputed=disputed,
     )
+
+
+def _why_short(
+    short_files: set[str],
+    agreed: Mapping[Rebuilder, set[str]],
+    found: Mapping[Rebuilder, Sequence[_Digests]],
+) -> tuple[list[str], bool]:
+    """Return why rebuilders have not confirmed the files, and whether one got another digest."""
+    silent = []
+    reasons = []
+    disputed = False
+    for rebuilder, built in found.items():
+        lacking = short_files - agreed[rebuilder]
+        if different := {name for name in lacking for digests in built if digests.get(name)}:
+            reasons.append(f"{rebuilder.name} got another digest for {_some(different)}")
+            disputed = True
+        elif lacking and built:
+            reasons.append(f"{rebuilder.name} has not built {_some(lacking)}")
+        elif lacking:
+            silent.append(rebuilder.name)
+    if silent:
+        reasons.append(f"no statement from {', '.join(silent)}")
+    return reasons, disputed
 
 
 def _some(names: set[str]) -> str:
