@@ -1,4 +1,7 @@
-"""Problems with disks: full, damaged, locked or not mounted."""
+"""Problems with disks: full, damaged, locked or not mounted.
+
+STATE is the file system at /state, which holds /etc, /var and /home.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +63,10 @@ def space(root: Path) -> Iterator[Problem]:
             yield Problem("disk-errors", message, hint, "critical", mount.path)
     if (esp := _esp_usage(root)) and (problem := judge(_ESP, esp)):
         yield problem
+    yield from _space_in_memory(root)
+
+
+def _space_in_memory(root: Path) -> Iterator[Problem]:
     in_memory = {mount.path for mount in _host_mounts(root) if mount.type == "tmpfs"}
     for path in _IN_MEMORY:
         if path in in_memory and (problem := judge(path, os.statvfs(f"{root}{path}"))):
@@ -176,16 +183,7 @@ def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
     That covers STATE, and the encrypted volumes and mounts that are set up for every boot. A mount
     that the owner has unmounted is no problem.
     """
-    # If the boot cannot use STATE, it writes the device to `damaged` and the reason to `volatile`,
-    # and keeps all changes in memory.
-    if _text(root, "/run/strake/damaged"):
-        message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
-        hint = "see `journalctl -k -g preinit`; to erase STATE: sudo strakectl reset"
-        yield Problem("state-unusable", message, hint, "critical", "/state")
-    elif _text(root, "/run/strake/mirror-failed") and _text(root, "/run/strake/volatile"):
-        message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
-        hint = "attach the other disks of the mirror, and reboot"
-        yield Problem("state-unusable", message, hint, "critical", "/state")
+    yield from _unusable_state(root)
     locked = [
         volume
         for volume in mounts.volumes(root)
@@ -201,6 +199,23 @@ def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
             message = f"the disk of the encrypted volume {volume.target} is missing"
             hint = f"attach {volume.source}, or remove its line from {volume.origin}"
             yield Problem("volume-missing", message, hint, "critical", volume.target)
+    yield from _absent_mounts(root, manager, any_locked=bool(locked))
+
+
+def _unusable_state(root: Path) -> Iterator[Problem]:
+    # If the boot cannot use STATE, it writes the device to `damaged` and the reason to `volatile`,
+    # and keeps all changes in memory.
+    if _text(root, "/run/strake/damaged"):
+        message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
+        hint = "see `journalctl -k -g preinit`; to erase STATE: sudo strakectl reset"
+        yield Problem("state-unusable", message, hint, "critical", "/state")
+    elif _text(root, "/run/strake/mirror-failed") and _text(root, "/run/strake/volatile"):
+        message = f"{_text(root, '/run/strake/volatile')}: all changes are lost at the next reboot"
+        hint = "attach the other disks of the mirror, and reboot"
+        yield Problem("state-unusable", message, hint, "critical", "/state")
+
+
+def _absent_mounts(root: Path, manager: ServiceManager, *, any_locked: bool) -> Iterator[Problem]:
     for mount in mounts.absent(root):
         with suppress(StrakeError):  # The checks of units report that systemd does not answer.
             if _exists(root, "/run/systemd/system") and _was_unmounted(mount.target, manager):
@@ -208,8 +223,8 @@ def volumes(root: Path, manager: ServiceManager) -> Iterator[Problem]:
         message = f"{mount.target} is not mounted"
         hint = f"mount it, or see why that fails: sudo systemctl start {shlex.quote(mount.target)}"
         if mount.source.startswith("/dev/") and not _exists(root, mount.source):
-            message += f": {mount.source} is missing{' or locked' if locked else ''}"
-            hint = f"attach{' or unlock' if locked else ''} the disk; if it is gone for good, "
+            message += f": {mount.source} is missing{' or locked' if any_locked else ''}"
+            hint = f"attach{' or unlock' if any_locked else ''} the disk; if it is gone for good, "
             hint += "remove its line from " if mount.origin == mounts.FSTAB else "disable "
             hint += mount.origin
         yield Problem("not-mounted", message, hint, "critical", mount.target)

@@ -200,6 +200,12 @@ def _cache(location: str) -> Path:
 
 
 def _print(report: Report, *, with_files: bool) -> None:
+    _print_releases(report, with_files=with_files)
+    _print_totals(report)
+    _print_problems(report)
+
+
+def _print_releases(report: Report, *, with_files: bool) -> None:
     newest = {release.channel: release for release in reversed(report.releases)}
     listed = [
         release
@@ -214,6 +220,9 @@ def _print(report: Report, *, with_files: bool) -> None:
         click.echo(table_row((channel, version, "left out of the export"), (7, 11), gap=1))
     if not report.releases:
         click.echo("no release is offered")
+
+
+def _print_totals(report: Report) -> None:
     if report.supplements:
         paths = {supplement.path for supplement in report.supplements}
         broken = paths & {problem.path for problem in report.metadata}
@@ -228,6 +237,9 @@ def _print(report: Report, *, with_files: bool) -> None:
         f"root {report.root}, valid until {report.expires:%Y-%m-%d %H:%M} UTC; "
         f"{_size(report.bytes_read).strip()} read in {report.seconds:.1f} s{speed}"
     )
+
+
+def _print_problems(report: Report) -> None:
     if report.test_keys:
         click.echo("warning: signed with publicly known test keys", err=True)
     for release in report.releases:

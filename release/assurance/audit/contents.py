@@ -1,6 +1,8 @@
 """Read the packages of a release from its CycloneDX SBOMs.
 
 Older releases have fewer SBOMs with fewer fields. What they lack becomes a gap, and is not guessed.
+A *gap* is a sentence that says what the audit does not cover. A *purl* is a package URL, such as
+`pkg:deb/debian/bash@5.2`.
 """
 
 import hashlib
@@ -203,14 +205,7 @@ class _Release:
                 "These kernel modules are not from Debian, so they are not audited: "
                 f"{', '.join(drivers)}."
             )
-        carried = {name: sbom for (kind, name), sbom in parts.items() if kind == _CARRIED}
-        if system.images and not carried:
-            yield f"The packages in these container images are unknown: {', '.join(system.images)}."
-        for name, sbom in sorted(carried.items()):
-            if sbom.debian and sbom.packages:
-                yield f"Of {name}, only the Debian packages are audited."
-            else:
-                yield f"{name} is not audited, because it lists no Debian packages."
+        yield from _container_gaps(system, parts)
 
     def _kernel_inputs(
         self, system: _Sbom, variant: Variant
@@ -251,6 +246,17 @@ class _Release:
         return data
 
 
+def _container_gaps(system: _Sbom, parts: Mapping[tuple[str, str], _Sbom]) -> Iterator[str]:
+    carried = {name: sbom for (kind, name), sbom in parts.items() if kind == _CARRIED}
+    if system.images and not carried:
+        yield f"The packages in these container images are unknown: {', '.join(system.images)}."
+    for name, sbom in sorted(carried.items()):
+        if sbom.debian and sbom.packages:
+            yield f"Of {name}, only the Debian packages are audited."
+        else:
+            yield f"{name} is not audited, because it lists no Debian packages."
+
+
 def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _Sbom:
     """Read a CycloneDX document. The start of a `bom-ref`, as in `package/…`, gives its role."""
     sbom = _Sbom(lists_static=cyclonedx.LISTS_STATIC in _properties(document.get("metadata", {})))
@@ -276,11 +282,7 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
         elif role in ("package", "kernel", "wheel") and not _PURL.fullmatch(purl):
             sbom.foreign.append(str(component["name"]))
         elif role == "kernel":
-            sbom.packages.append(_package(component, {})._replace(source=LINUX, is_kernel=True))
-            sbom.kernel_sha256 = component["hashes"][0]["content"]
-            sbom.debian_kernel = "as Debian compiled it" in component.get("description", "")
-            if not kernel.upstream_version(sbom.packages[-1].version):
-                raise ValueError("the kernel's version is unreadable")
+            _add_kernel(sbom, component)
         elif role == "package":
             package = _package(component, versions)
             sbom.packages.append(package)
@@ -290,6 +292,14 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
             if package.binary.name == "base-files" and not has_sources:
                 sbom.debian = str(int(package.version.partition(".")[0]))
     return sbom
+
+
+def _add_kernel(sbom: _Sbom, component: Any) -> None:
+    sbom.packages.append(_package(component, {})._replace(source=LINUX, is_kernel=True))
+    sbom.kernel_sha256 = component["hashes"][0]["content"]
+    sbom.debian_kernel = "as Debian compiled it" in component.get("description", "")
+    if not kernel.upstream_version(sbom.packages[-1].version):
+        raise ValueError("the kernel's version is unreadable")
 
 
 def _package(component: Any, source_versions: Mapping[str, str]) -> _Package:

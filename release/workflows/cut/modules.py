@@ -13,6 +13,7 @@ import re
 import tarfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
+from typing import IO
 
 PAYLOAD = "usr/lib/strake/python"
 """The directory of the image that holds our services and their third-party dependencies."""
@@ -94,22 +95,26 @@ def _read(tree: Path) -> tuple[dict[str, tuple[str, bytes]], list[str]]:
     modules = {}
     programs = []
     with tarfile.open(tree) as archive:
-        for member in archive:
-            path = member.name.removeprefix("./")
-            if not member.isreg() or not path.startswith(ENTRY_POINT_DIRS):
-                continue
-            file = archive.extractfile(member)
-            assert file is not None
+        for path, size, file in _searched_files(archive):
             if path.startswith(f"{PAYLOAD}/"):
                 inner = path.removeprefix(f"{PAYLOAD}/")
                 if name := _name(inner):
-                    source = file.read() if inner.endswith(".py") else b""
-                    modules[name] = (inner, source)
-            elif member.size <= _MAX_SCRIPT_SIZE:
+                    modules[name] = (inner, file.read() if inner.endswith(".py") else b"")
+            elif size <= _MAX_SCRIPT_SIZE:
                 data = file.read()
                 if b"\0" not in data[:1024]:  # It is text.
                     programs.append(data.decode("utf-8", "replace"))
     return modules, programs
+
+
+def _searched_files(archive: tarfile.TarFile) -> Iterator[tuple[str, int, IO[bytes]]]:
+    """Yield the path, the size and the contents of each regular file in `ENTRY_POINT_DIRS`."""
+    for member in archive:
+        path = member.name.removeprefix("./")
+        if member.isreg() and path.startswith(ENTRY_POINT_DIRS):
+            file = archive.extractfile(member)
+            assert file is not None
+            yield path, member.size, file
 
 
 def _name(path: str) -> str:
@@ -196,11 +201,16 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
             case ast.Constant(str(value)):
                 yield from (f"{module}.{_MAIN}" for module in _LAUNCHED.findall(value))
             case ast.List(items) | ast.Tuple(items):
-                for flag, started in itertools.pairwise(items):
-                    if "-m" in _string_literal(flag):
-                        for program in _string_literal(started):
-                            yield program
-                            yield f"{program}.{_MAIN}"
+                yield from _run_as_programs(items)
+
+
+def _run_as_programs(words: Iterable[ast.expr]) -> Iterator[str]:
+    """Yield the modules that a command such as `[python, "-m", "a.b"]` may run."""
+    for flag, started in itertools.pairwise(words):
+        if "-m" in _string_literal(flag):
+            for program in _string_literal(started):
+                yield program
+                yield f"{program}.{_MAIN}"
 
 
 def _string_literal(node: ast.AST) -> tuple[str, ...]:

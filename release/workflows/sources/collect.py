@@ -81,22 +81,38 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
     size = sum(file.size for file in distinct_files)
     network.note(f"getting {counted(len(wanted), 'source package')}, {megabytes(size)}")
     absent = _download(wanted, pool, network)
-
-    def is_incomplete(files: Iterable[SourceFile]) -> bool:
-        return not files or any(file.sha256 in absent for file in files)
-
-    # Debian's point releases move packages from the security archive to the main archive, so the
-    # location in a lock can be out of date. Look the incomplete packages up in the mirror's current
-    # index, and download them from there.
-    incomplete = {source for source, files in wanted.items() if is_incomplete(files)}
-    listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
-    moved = {
-        source: files for source, files in listed.items() if _is_new_location(files, wanted[source])
-    }
+    moved = _moved(wanted, absent, catalogue)
     retried = {sha256 for files in moved.values() for sha256 in _hashes(files)}
     absent = {sha256: why for sha256, why in absent.items() if sha256 not in retried}
     absent |= _download(moved, pool, network)
     wanted |= moved
+    gaps += _missing_files(wanted, absent)
+    present = {
+        source: tuple(file for file in files if file.sha256 not in absent)
+        for source, files in sorted(wanted.items())
+    }
+    return Collection(present, tuple(sorted({*gaps, *_built_elsewhere(brand)})))
+
+
+def _moved(wanted: Files, absent: Mapping[str, str], catalogue: Callable[[], Catalogue]) -> Files:
+    """Return the incomplete source packages that the mirror's current index lists elsewhere.
+
+    Debian's point releases move packages from the security archive to the main archive, so the
+    location in a lock can be out of date.
+    """
+    incomplete = {
+        source
+        for source, files in wanted.items()
+        if not files or any(file.sha256 in absent for file in files)
+    }
+    listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
+    return {
+        source: files for source, files in listed.items() if _is_new_location(files, wanted[source])
+    }
+
+
+def _missing_files(wanted: Files, absent: Mapping[str, str]) -> list[Gap]:
+    gaps = []
     for source, files in wanted.items():
         gaps += [
             Gap(str(source), file.name, absent[file.sha256])
@@ -105,11 +121,7 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
         ]
         if not files:
             gaps.append(Gap(str(source), "", "the mirror does not list this version"))
-    present = {
-        source: tuple(file for file in files if file.sha256 not in absent)
-        for source, files in sorted(wanted.items())
-    }
-    return Collection(present, tuple(sorted({*gaps, *_built_elsewhere(brand)})))
+    return gaps
 
 
 def _is_new_location(listed: tuple[SourceFile, ...], locked: tuple[SourceFile, ...]) -> bool:
@@ -133,12 +145,7 @@ def _locked(
     sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
     gaps = []
-    paths = [commands.lock_path(root, architecture), lock_path(brand, architecture)]
-    if architecture == lock.NATIVE:
-        paths.append(brand.directory / module_lock.FILE)
-    for path in paths:
-        if not path.exists():
-            continue
+    for path in filter(Path.exists, _lock_paths(root, brand, architecture)):
         packages = lock.load(path).packages
         locked = sources.load(path.with_name(sources.FILE))
         own = [package for package in packages if not package.is_debian]
@@ -158,6 +165,13 @@ def _locked(
             if sets.intersection(entry.sets):
                 wanted[entry.source] = wanted.get(entry.source) or entry.files
     return wanted, gaps
+
+
+def _lock_paths(root: Path, brand: Brand, architecture: str) -> list[Path]:
+    paths = [commands.lock_path(root, architecture), lock_path(brand, architecture)]
+    if architecture == lock.NATIVE:
+        paths.append(brand.directory / module_lock.FILE)
+    return paths
 
 
 def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:

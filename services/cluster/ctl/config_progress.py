@@ -49,13 +49,7 @@ def follow(client: Client, edits: Sequence[Json], flags: Arguments) -> int:
     """Report what a request has changed, wait for the machines, and return the exit status."""
     rollouts = [_Rollout(edit, quiet=flags.json) for edit in edits]
     try:
-        for status in _poll(client, [edit["group"] for edit in edits]):
-            by_name = {group["group"]: group for group in status["groups"]}
-            for rollout in rollouts:
-                if not rollout.ended:
-                    rollout.update(by_name[rollout.group], wait=not flags.no_block)
-            if all(rollout.ended for rollout in rollouts):
-                break
+        _await_end(client, rollouts, wait=not flags.no_block)
     except KeyboardInterrupt:
         print("\nThe rollout goes on. To follow it: fleetctl config status", file=sys.stderr)
         raise
@@ -64,6 +58,16 @@ def follow(client: Client, edits: Sequence[Json], flags: Arguments) -> int:
     if errors := [rollout.error for rollout in rollouts if rollout.error]:
         raise FleetError("\n".join(errors), "see each machine's state: fleetctl config status")
     return 0
+
+
+def _await_end(client: Client, rollouts: Sequence[_Rollout], *, wait: bool) -> None:
+    for status in _poll(client, [rollout.group for rollout in rollouts]):
+        by_name = {group["group"]: group for group in status["groups"]}
+        for rollout in rollouts:
+            if not rollout.ended:
+                rollout.update(by_name[rollout.group], wait=wait)
+        if all(rollout.ended for rollout in rollouts):
+            break
 
 
 def _poll(client: Client, groups: Sequence[str]) -> Iterator[Json]:
@@ -135,18 +139,26 @@ class _Rollout:
             entry["outcome"] == "pending" and entry is not revision for entry in revisions
         )
         if not another_is_pending:
-            busy_last = sorted(machines, key=lambda row: row["state"] in ("applying", "reverting"))
-            for machine in busy_last:
-                self._show(
-                    machine, failed=outcome == "failed", removal=bool(revision.get("removal"))
-                )
-            postponed = any(machine["state"] == "postponed" for machine in machines)
-            may_recover = (
-                group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
-            )
-            if group["state"] in _ACTIVE or may_recover:
+            self._show_machines(machines, revision, outcome)
+            if self._goes_on(group):
                 return
         self.ended = True
+        self._conclude(machines, revision, outcome)
+
+    def _show_machines(self, machines: Sequence[Json], revision: Json, outcome: str) -> None:
+        busy_last = sorted(machines, key=lambda row: row["state"] in ("applying", "reverting"))
+        for machine in busy_last:
+            self._show(machine, failed=outcome == "failed", removal=bool(revision.get("removal")))
+
+    def _goes_on(self, group: Json) -> bool:
+        postponed = any(machine["state"] == "postponed" for machine in group["machines"])
+        may_recover = (
+            group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
+        )
+        return bool(group["state"] in _ACTIVE or may_recover)
+
+    def _conclude(self, machines: Sequence[Json], revision: Json, outcome: str) -> None:
+        """Set `error`, or print the result of a rollout that has not failed."""
         failed = [_label(machine) for machine in machines if machine["state"] == "failed"]
         if outcome == "failed":
             self.error = f"{self.group}: {_failure(revision)}"
@@ -167,29 +179,32 @@ class _Rollout:
 
         A machine that is done is shown only if the rollout has affected it.
         """
+        described = self._describe(machine, failed, removal)
+        if not described or machine["state"] == "queued":
+            return
+        text, detail = described
+        if self._shown.get(machine["id"]) != text:
+            self._shown[machine["id"]] = text
+            self._say(f"{_label(machine)}: {text}" + (f" ({detail})" if detail else ""))
+
+    def _describe(self, machine: Json, failed: bool, removal: bool) -> tuple[str, str] | None:
+        """Return a machine's state in words and its details, or None if it is not affected."""
         state = machine["state"]
         detail = machine["detail"]
         installed = f"revision {machine['revision']}" if machine["revision"] else "no config"
         was_shown = machine["id"] in self._shown
         notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
         if state == "down" and detail:  # the revision has failed on it
-            text = state
-            detail = ""
-        elif state in _SKIPPED:
-            text = f"{state}, skipped"
-        elif state not in ("current", "reverted"):
-            text = state
-        elif failed and (was_shown or state == "reverted"):
-            text = f"reverted to {installed}"
-            detail = "; ".join(filter(None, (detail, notes)))
-        elif not failed and (was_shown or self._edit["changed"]):
-            text = "removed" if removal else "applied"
-            detail = notes
-        else:
-            return
-        if state != "queued" and self._shown.get(machine["id"]) != text:
-            self._shown[machine["id"]] = text
-            self._say(f"{_label(machine)}: {text}" + (f" ({detail})" if detail else ""))
+            return state, ""
+        if state in _SKIPPED:
+            return f"{state}, skipped", detail
+        if state not in ("current", "reverted"):
+            return state, detail
+        if failed and (was_shown or state == "reverted"):
+            return f"reverted to {installed}", "; ".join(filter(None, (detail, notes)))
+        if not failed and (was_shown or self._edit["changed"]):
+            return "removed" if removal else "applied", notes
+        return None
 
     def _say_waiting(self, machines: Sequence[Json]) -> None:
         self._say(_why_waiting(machines))

@@ -76,10 +76,14 @@ def _written_sections(user_data: UserData) -> Iterator[tuple[str, int]]:
             if (name := entry.key.replace("-", "_")) in _TOP_LEVEL:
                 yield name, entry.line
             elif name == "storage" and isinstance(entry.value, yamltext.Mapping):
-                for inner in entry.value.entries:
-                    is_empty = isinstance(inner.value, yamltext.Sequence) and not inner.value.items
-                    if inner.key in _STORAGE and not is_empty:
-                        yield f"storage.{inner.key}", inner.line
+                yield from _storage_sections(entry.value)
+
+
+def _storage_sections(storage: yamltext.Mapping) -> Iterator[tuple[str, int]]:
+    for entry in storage.entries:
+        is_empty = isinstance(entry.value, yamltext.Sequence) and not entry.value.items
+        if entry.key in _STORAGE and not is_empty:
+            yield f"storage.{entry.key}", entry.line
 
 
 def refusals(desired: DesiredState) -> Iterator[Notice]:
@@ -102,6 +106,15 @@ def refusals(desired: DesiredState) -> Iterator[Notice]:
 
 def remarks(desired: DesiredState) -> Iterator[Notice]:
     """Name what takes effect only later, and what cannot be undone."""
+    yield from _without_effect_now(desired)
+    yield from _irreversible(desired)
+    if desired.hostname:
+        yield Notice(
+            f"every machine of the group gets the hostname {desired.hostname}", ("hostname",)
+        )
+
+
+def _without_effect_now(desired: DesiredState) -> Iterator[Notice]:
     for path in Intent.of(desired).paths:
         for pattern, text in _NOT_LIVE.items():
             if re.fullmatch(pattern, path):
@@ -111,13 +124,12 @@ def remarks(desired: DesiredState) -> Iterator[Notice]:
         if any(re.search(r"(?im)^\s*ConditionFirstBoot\s*=\s*(yes|true|on|1)", t) for t in texts):
             text = f"{unit.name} does not run: ConditionFirstBoot= is false in a cluster's config"
             yield Notice(text, (unit.name,))
+
+
+def _irreversible(desired: DesiredState) -> Iterator[Notice]:
     for name in dict.fromkeys(script.name for script in desired.scripts if script.commands):
         yield Notice(f"the effects of {name} cannot be undone", (name,), Level.INFO)
     deleted = [user.name for user in desired.users if not user.exists]
     for name in deleted + [group.name for group in desired.groups if not group.exists]:
         text = f"{name} is deleted, and does not come back with an earlier revision"
         yield Notice(text, (name,), Level.INFO)
-    if desired.hostname:
-        yield Notice(
-            f"every machine of the group gets the hostname {desired.hostname}", ("hostname",)
-        )

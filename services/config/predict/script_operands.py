@@ -32,26 +32,39 @@ def check(path: str, code: str, setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _problems(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
+    """Yield the text that shows each problem, and the message."""
+    yield from _futile_edits(code, setup)
+    yield from _wrong_paths(code, setup)
+    yield from _missing_units(code, setup)
+    # Only a Butane or Ignition config was written for Fedora's defaults.
+    if setup.intent.first_boot_only:
+        for pattern, problem in _DIFFERENCES.items():
+            if found := re.search(pattern, code):
+                yield found[0], f"`{found[0].strip()}` {problem}"
+
+
+def _futile_edits(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
     machine = setup.machine
     for edit in filter(_IN_PLACE.search, _EDITS.findall(code)):
         for file in re.findall(r"(?<=[ >\"])/etc/[\w./-]+", edit):
             if machine.stat(file) and file not in (*setup.intent.paths, *_THE_SAME_EVERYWHERE):
                 reason = "it has other lines here: write the whole file, or a drop-in"
                 yield file, f"editing {file} may have no effect, as {reason}"
+
+
+def _wrong_paths(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
+    machine = setup.machine
     for name in re.findall(r"(?<![\w=/-])(?:/usr)?/bin/([\w.-]+)", code):
         if machine.stat(f"/usr/sbin/{name}") and setup.lacks(f"/usr/bin/{name}"):
             yield name, f"{name} is in /usr/sbin here"
     for zone in re.findall(r"\btimedatectl set-timezone (\w[\w/+-]*)", code):
         if machine.is_missing(f"/usr/share/zoneinfo/{zone}"):
             yield zone, f"the time zone {zone} does not exist: use one such as America/New_York"
+
+
+def _missing_units(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
     for name in _STARTS.findall(code):
         unit = name if "." in name else f"{name}.service"
         is_written = "daemon-reload" in setup.words or f"/{unit}" in setup.everything
         if not (setup.units.exists(unit) or is_written or setup.extension_may_have(unit)):
             yield name, f"{unit} does not exist on this system"
-    # Only a Butane or Ignition config was written for Fedora's defaults.
-    if not setup.intent.first_boot_only:
-        return
-    for pattern, problem in _DIFFERENCES.items():
-        if found := re.search(pattern, code):
-            yield found[0], f"`{found[0].strip()}` {problem}"

@@ -16,7 +16,7 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.host import network as host_network
 from services.containers.host import queries
 from services.containers.host.network import PodmanNetwork
-from services.containers.model.container import Attachment, Container
+from services.containers.model.container import Attachment, Container, Port
 from services.containers.model.settings import Network, Subnet
 from services.containers.units import networks
 from services.lib import proc
@@ -82,13 +82,7 @@ def choose(name: str, subnet: Subnet, preferred: Sequence[str], taken: Collectio
 
 def check_capacity(containers: Sequence[Container], installed: Sequence[Container]) -> None:
     """Raise Conflict unless there is an address for each container that does not have one yet."""
-    placed = {(other.name, own.network) for other in installed for own in other.attachments}
-    joining = [
-        (container, network)
-        for container in containers
-        for network in container.settings.networks
-        if (container.name, network.name) not in placed and not network.addresses
-    ]
+    joining = _without_address(containers, installed)
     existing = host_network.podman_networks() if joining else {}
     taken: dict[str, set[str]] = {}
     for container, network in joining:
@@ -100,6 +94,18 @@ def check_capacity(containers: Sequence[Container], installed: Sequence[Containe
             taken[network.name].add(networks.gateway_of(subnet))
             address = choose(_lasting_name(container), subnet, (), taken[network.name])
             taken[network.name].add(address)
+
+
+def _without_address(
+    containers: Sequence[Container], installed: Sequence[Container]
+) -> list[tuple[Container, Network]]:
+    placed = {(other.name, own.network) for other in installed for own in other.attachments}
+    return [
+        (container, network)
+        for container in containers
+        for network in container.settings.networks
+        if (container.name, network.name) not in placed and not network.addresses
+    ]
 
 
 def check(
@@ -133,14 +139,19 @@ def check(
         else:
             _check_new(network, existing)
         _check_addresses(network, on_host.subnets if on_host else network.subnets)
+    if not container.socket_activated:  # Otherwise systemd listens on its ports, and not podman.
+        _check_ipv6_ports(container, ipv6_ports, existing)
+
+
+def _check_ipv6_ports(
+    container: Container, ports: Sequence[Port], existing: Mapping[str, PodmanNetwork]
+) -> None:
     has_ipv6 = any(
         network.ipv6 or (network.name in existing and existing[network.name].has_ipv6)
         # A container that names no network is in podman's default one.
-        for network in wanted or [Network("podman")]
+        for network in container.settings.networks or [Network("podman")]
     )
-    if container.socket_activated:  # systemd listens on its ports, and not podman.
-        return
-    for port in ipv6_ports:
+    for port in ports:
         if port.address == "::1":
             raise Invalid(f"podman cannot publish {port.host_side}", "use 127.0.0.1")
         if not has_ipv6:

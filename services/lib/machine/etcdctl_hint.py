@@ -65,9 +65,8 @@ def hint(unit: str, read: Callable[[str], str | None]) -> str:
     `read` returns the text of a file on the unit's machine, or None if it is not known.
     """
     entries = [entry for entry in unit_file.entries(unit) if entry.key != "Description"]
-    code = "\n".join(entry.value for entry in entries if entry.key.startswith("Exec"))
-    scripts = (read(path) or "" for path in dict.fromkeys(_SCRIPT.findall(code)))
-    code = "\n".join((code, *(_uncommented(text) for text in scripts if text.startswith("#!"))))
+    commands = "\n".join(entry.value for entry in entries if entry.key.startswith("Exec"))
+    code = _with_scripts(commands, read)
     calls = list(_calls(code))
     affected_verbs = {call.verb for call in calls if not call.selects_v2}
     uses_v3 = any(call.verb in _V3_VERBS or call.flags & _V3_FLAGS for call in calls)
@@ -80,11 +79,17 @@ def hint(unit: str, read: Callable[[str], str | None]) -> str:
     uses_v2 = any(call.selects_v2 or call.uses_value or call.flags & _V2_FLAGS for call in calls)
     if not (uses_v2 or _V2_SIGNS.search(text)):
         return ""
-    commands = " and ".join(f"`etcdctl {verb}`" for verb in sorted(affected_verbs))
+    affected = " and ".join(f"`etcdctl {verb}`" for verb in sorted(affected_verbs))
     return (
-        f"it was written for etcd's v2 API, but the default for {commands} is v3: "
+        f"it was written for etcd's v2 API, but the default for {affected} is v3: "
         f"add Environment={VARIABLE}=2 to [Service]"
     )
+
+
+def _with_scripts(commands: str, read: Callable[[str], str | None]) -> str:
+    """Return the commands, followed by the code of each script that they name."""
+    scripts = (read(path) or "" for path in dict.fromkeys(_SCRIPT.findall(commands)))
+    return "\n".join((commands, *(_uncommented(text) for text in scripts if text.startswith("#!"))))
 
 
 def _uncommented(text: str) -> str:
@@ -108,16 +113,20 @@ def _calls(code: str) -> Iterator[_Call]:
         words = [word.strip("\"'") for word in arguments.split()]
         verbs = (w for w in words if w in _V2_VERBS or w in _SHARED_VERBS or w in _V3_VERBS)
         if verb := next(verbs, ""):
-            verb_at = words.index(verb)
-            operand = words[verb_at + 1] if verb_at + 1 < len(words) else ""
             is_captured = _CAPTURE.search(before) is not None and terminator in ("`", ")")
-            uses_value = verb == "get" and operand.startswith("/") and is_captured
-            selects_v2 = (
-                verb in _V2_VERBS
-                or bool(_flags(words[:verb_at]) & _V2_GLOBAL_FLAGS)
-                or (verb in ("user", "role") and operand == "remove")
-            )
-            yield _Call(verb, selects_v2, _flags(words), uses_value)
+            yield _call(verb, words, is_captured=is_captured)
+
+
+def _call(verb: str, words: list[str], *, is_captured: bool) -> _Call:
+    verb_at = words.index(verb)
+    operand = words[verb_at + 1] if verb_at + 1 < len(words) else ""
+    uses_value = verb == "get" and operand.startswith("/") and is_captured
+    selects_v2 = (
+        verb in _V2_VERBS
+        or bool(_flags(words[:verb_at]) & _V2_GLOBAL_FLAGS)
+        or (verb in ("user", "role") and operand == "remove")
+    )
+    return _Call(verb, selects_v2, _flags(words), uses_value)
 
 
 def _flags(words: list[str]) -> frozenset[str]:

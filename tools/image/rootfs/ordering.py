@@ -123,21 +123,12 @@ def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
     units: dict[str, Settings] = {}
     drop_ins: list[tuple[str, str]] = []
     links: list[tuple[str, str, str]] = []
-    for path, node in tree.items():
-        scope = next((s for s in (SYSTEM.units, SYSTEM.links) if path.startswith(f"{s}/")), None)
-        if scope is None:
-            continue
-        # For `a.target.wants/b.service`, `owner` is a.target, `kind` is wants, and `rest` is
-        # b.service. For a unit file, `rest` is empty, and `name` is the unit.
-        name, _, rest = path.removeprefix(f"{scope}/").partition("/")
+    for path, name, rest in _unit_paths(tree):
         owner, _, kind = name.rpartition(".")
         is_template = "@." in name
-        unit_name = owner if rest else name
-        if any(fnmatchcase(unit_name, pattern) for pattern in _EXCLUDED_UNITS):
-            continue
         if rest and kind in ("wants", "requires"):
             links.append((owner, kind.capitalize(), rest))
-        elif node.kind is Kind.SYMLINK:
+        elif tree[path].kind is Kind.SYMLINK:
             continue  # Any other link, such as an alias, has no settings of its own.
         elif not rest and name.endswith(SUFFIXES) and not is_template:
             units[name] = defaultdict(list)
@@ -151,6 +142,22 @@ def _units(tree: Mapping[str, Node]) -> dict[str, Settings]:
         if owner in units:
             units[owner][key].append(wanted)
     return units
+
+
+def _unit_paths(paths: Iterable[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield each path in a directory of system units, with its first name there and the rest.
+
+    For `a.target.wants/b.service`, those are a.target.wants and b.service. For a unit file, the
+    rest is empty. The files of `_EXCLUDED_UNITS` are left out.
+    """
+    for path in paths:
+        scope = next((s for s in (SYSTEM.units, SYSTEM.links) if path.startswith(f"{s}/")), None)
+        if scope is None:
+            continue
+        name, _, rest = path.removeprefix(f"{scope}/").partition("/")
+        unit_name = name.rpartition(".")[0] if rest else name
+        if not any(fnmatchcase(unit_name, pattern) for pattern in _EXCLUDED_UNITS):
+            yield path, name, rest
 
 
 def _read(unit: Settings, text: bytes) -> None:

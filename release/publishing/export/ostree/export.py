@@ -1,4 +1,7 @@
-"""Bring an OSTree repository up to date with the channels of a release repository."""
+"""Bring an OSTree repository up to date with the channels of a release repository.
+
+A *ref* is OSTree's name for a branch. Each has one commit for each release of its channel.
+"""
 
 import itertools
 import json
@@ -86,9 +89,7 @@ def export(
             builds = _exportable(session, offered, earlier, report)
             commits = kept_commits(earlier, [build.version for build in builds])
             kept_versions = {commit.version for commit in commits}
-            for build in builds:
-                if build.version in kept_versions:
-                    continue
+            for build in (build for build in builds if build.version not in kept_versions):
                 if build.key not in roots:
                     report(f"writing the files of {build.variant.suffixed(build.version)}")
                     roots[build.key] = _add_tree(store, session, build)
@@ -96,25 +97,38 @@ def export(
                 store.add_metadata(Kind.COMMIT, commits[-1].encode())
                 store.publish_objects()
             after[ref] = commits
-        all_commits = [commit for commits in after.values() for commit in commits]
-        _repair(store, session, all_commits, report)
-        _publish(store, after, report)
-        live = {commit.checksum() for commit in all_commits}
-        if removed := store.remove_broken_commits(live):
-            report(f"removed damaged commits that no channel has any longer: {removed}")
-    return {
-        name: [
-            ExportedRelease(
-                version=commit.version,
-                commit=commit.checksum().hex(),
-                new=commit not in before.get(name, ()),
-                content=commit.content_checksum().hex(),
-                withdrawn=all(build.version != commit.version for build in wanted[name]),
-            )
-            for commit in reversed(after[name])
-        ]
-        for name in wanted
-    }
+        _finish(store, session, after, report)
+    return {ref: _described(after[ref], before.get(ref, ()), wanted[ref]) for ref in wanted}
+
+
+def _finish(
+    store: Store,
+    session: Session,
+    histories: Mapping[str, Sequence[Commit]],
+    report: Callable[[str], None],
+) -> None:
+    """Repair the commits' files, move the refs, and remove damaged commits that no ref has."""
+    all_commits = [commit for commits in histories.values() for commit in commits]
+    _repair(store, session, all_commits, report)
+    _publish(store, histories, report)
+    live = {commit.checksum() for commit in all_commits}
+    if removed := store.remove_broken_commits(live):
+        report(f"removed damaged commits that no channel has any longer: {removed}")
+
+
+def _described(
+    commits: Sequence[Commit], earlier: Sequence[Commit], offered: Sequence[_Build]
+) -> list[ExportedRelease]:
+    return [
+        ExportedRelease(
+            version=commit.version,
+            commit=commit.checksum().hex(),
+            new=commit not in earlier,
+            content=commit.content_checksum().hex(),
+            withdrawn=all(build.version != commit.version for build in offered),
+        )
+        for commit in reversed(commits)
+    ]
 
 
 def _exportable(

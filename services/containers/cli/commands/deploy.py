@@ -252,42 +252,19 @@ def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose:
     Both kinds of file get a result file, which lists the containers for `--with`. That of a Compose
     project goes into the user's state directory, so its path is printed only with `--json`.
     """
-    said = set()
+    said: set[str] = set()
 
     def say(line: str) -> None:
         # Several stages may give the same warning, and the user sees it only once.
-        if line.startswith("warning: ") and line in said:
-            return
-        said.add(line)
-        with suppress(OSError):  # A closed terminal must not stop a rollback.
-            if line.startswith("warning: "):
-                print(line, file=sys.stderr, flush=True)
-            else:
-                print(f"==> {line}", file=sys.stderr if args.json else sys.stdout, flush=True)
+        if not (line.startswith("warning: ") and line in said):
+            said.add(line)
+            _print_progress(line, as_json=args.json)
 
-    if args.fleet:
-        # Imported lazily, because fleet's client is large.
-        from services.containers.deploy import on_fleet
-
-        report = on_fleet.deploy(request, say)
-    else:
-        with queries.remembering():
-            report = on_hosts.deploy(client, request, say)
-        for name, component in report.deployed.components.items():
-            if component.fleet_options:
-                _warn(f"the field Fleet of {name} has no effect without --fleet")
+    report = _carry_out(args, client, request, say)
     for warning in report.warnings:
         if f"warning: {warning}" not in said:
             _warn(warning)
-    path = ""
-    if not (request.dry_run or request.amends):  # An amendment leaves the list as it is.
-        try:
-            if is_compose:
-                path = project_results.update(report, args.source)
-            elif not request.remove:
-                path = str(result.write(report.deployed, args.source))
-        except OSError as error:
-            _warn(f"cannot write the result file {error.filename}: {error.strerror}")
+    path = _write_result(args, request, report, is_compose=is_compose)
     if args.json:
         document = file_format.to_json(report.deployed)
         output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
@@ -295,22 +272,49 @@ def _run(args: Namespace, client: Client, request: DeployRequest, *, is_compose:
         _print(request, report, "" if is_compose else path)
 
 
+def _print_progress(line: str, *, as_json: bool) -> None:
+    with suppress(OSError):  # A closed terminal must not stop a rollback.
+        if line.startswith("warning: "):
+            print(line, file=sys.stderr, flush=True)
+        else:
+            print(f"==> {line}", file=sys.stderr if as_json else sys.stdout, flush=True)
+
+
+def _carry_out(
+    args: Namespace, client: Client, request: DeployRequest, say: Callable[[str], None]
+) -> Report:
+    if args.fleet:
+        # Imported lazily, because fleet's client is large.
+        from services.containers.deploy import on_fleet
+
+        return on_fleet.deploy(request, say)
+    with queries.remembering():
+        report = on_hosts.deploy(client, request, say)
+    for name, component in report.deployed.components.items():
+        if component.fleet_options:
+            _warn(f"the field Fleet of {name} has no effect without --fleet")
+    return report
+
+
+def _write_result(
+    args: Namespace, request: DeployRequest, report: Report, *, is_compose: bool
+) -> str:
+    """Write the result file if one is due, and return its path or an empty string."""
+    if request.dry_run or request.amends:  # An amendment leaves the list as it is.
+        return ""
+    try:
+        if is_compose:
+            return project_results.update(report, args.source)
+        if not request.remove:
+            return str(result.write(report.deployed, args.source))
+    except OSError as error:
+        _warn(f"cannot write the result file {error.filename}: {error.strerror}")
+    return ""
+
+
 def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Source]:
     """Check the flags, and return the request with the file that it was read from."""
-    exclusive_modes = (args.rollback, args.remove, bool(args.move or args.isolate))
-    if sum(exclusive_modes) > 1:
-        raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
-    if args.pull and (args.rollback or args.remove or args.fleet):
-        raise UsageError("--pull goes with none of --rollback, --remove and --fleet")
-    if args.fleet and (args.hosts or args.move or args.abandon or args.use_outdated):
-        hint = "to choose the cluster, set FLEETCTL_ENDPOINT or FLEETCTL_TUNNEL"
-        raise UsageError("with --fleet, fleet chooses the machines", hint)
-    if args.volumes and (args.fleet or not args.remove):
-        raise UsageError("--volumes goes only with --remove, and not with --fleet")
-    if "" in args.hosts:
-        raise UsageError("a host is empty")
-    if args.timeout is not None and args.timeout < 1:
-        raise UsageError("--timeout must be at least 1")
+    _check_flags(args)
     moves = _moves(args.move or ())
     hosts = list(map(parse_host, args.hosts))
     name = args.name and check_name(args.name, "deployment name")
@@ -320,11 +324,6 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
         # My.Shop. An earlier release of gear deployed the file under that written name. Such a
         # deployment stays My.Shop, because the names of its volumes start with My.Shop.
         file = _read(args, file.written_name)
-    rollback_words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
-    if args.fleet:
-        rollback_words.append("--fleet")
-    if file.description.name:
-        rollback_words += ["--name", file.description.name]
     request = DeployRequest(
         file.description,
         source.default_name(args.source),
@@ -343,9 +342,35 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
         pull=args.pull,
         overrides=frozenset(override for override in Override if vars(args)[override.name.lower()]),
         warnings=file.warnings,
-        rollback_command=shlex.join(rollback_words),
+        rollback_command=_rollback_command(args, file.description.name),
     )
     return request, file
+
+
+def _check_flags(args: Namespace) -> None:
+    exclusive_modes = (args.rollback, args.remove, bool(args.move or args.isolate))
+    if sum(exclusive_modes) > 1:
+        raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
+    if args.pull and (args.rollback or args.remove or args.fleet):
+        raise UsageError("--pull goes with none of --rollback, --remove and --fleet")
+    if args.fleet and (args.hosts or args.move or args.abandon or args.use_outdated):
+        hint = "to choose the cluster, set FLEETCTL_ENDPOINT or FLEETCTL_TUNNEL"
+        raise UsageError("with --fleet, fleet chooses the machines", hint)
+    if args.volumes and (args.fleet or not args.remove):
+        raise UsageError("--volumes goes only with --remove, and not with --fleet")
+    if "" in args.hosts:
+        raise UsageError("a host is empty")
+    if args.timeout is not None and args.timeout < 1:
+        raise UsageError("--timeout must be at least 1")
+
+
+def _rollback_command(args: Namespace, name: str) -> str:
+    words = ["gear", "deploy", "--rollback", shown_location(args.source), *args.hosts]
+    if args.fleet:
+        words.append("--fleet")
+    if name:
+        words += ["--name", name]
+    return shlex.join(words)
 
 
 def _is_deployed(client: Client, hosts: Sequence[Host], name: str) -> bool:
@@ -405,20 +430,24 @@ def _print(request: DeployRequest, report: Report, path: str) -> None:
             print(f"==> would {plan.describe(step)}")
     if not (changes or request.remove_volumes):
         print("==> Nothing to change")
+    if rows := _instance_rows(report.deployed):
+        print(format_table([("INSTANCE", "HOST", "PORTS", "LINKED AS"), *rows]))
+    if not request.dry_run:
+        name = report.deployed.name
+        print(f"==> Removed {name}" if request.remove else f"==> Deployed as {path or name}")
+
+
+def _instance_rows(deployed: Description) -> list[tuple[str, str, str, str]]:
     rows = []
-    for instance in report.deployed.instances:
-        if report.deployed.components[instance.component].is_job:
+    for instance in deployed.instances:
+        if deployed.components[instance.component].is_job:
             continue
         ports = ",".join(
-            port.in_compose_order if report.deployed.is_project else str(port)
-            for port in plan.ports_of(report.deployed, instance)
+            port.in_compose_order if deployed.is_project else str(port)
+            for port in plan.ports_of(deployed, instance)
         )
         linked_as = ",".join(
             f"{port.target.host}:{port.target.port}" for port in instance.ports if port.target
         )
         rows.append((instance.id, instance.on, ports or "-", linked_as or "-"))
-    if rows:
-        print(format_table([("INSTANCE", "HOST", "PORTS", "LINKED AS"), *rows]))
-    if not request.dry_run:
-        name = report.deployed.name
-        print(f"==> Removed {name}" if request.remove else f"==> Deployed as {path or name}")
+    return rows

@@ -12,7 +12,7 @@ use it can then still be read, and their own errors are found too.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -119,6 +119,23 @@ def _description(
         ),
         inactive=frozenset(services.keys() - active.keys()),
     )
+    _check_components(description, services, active, project)
+    # A service with an error has no component. Checking the whole deployment without it would only
+    # add false errors about the services that refer to it.
+    if len(components) == len(active):
+        with section.collected():
+            file_format.checked(description)
+    section.document.check()
+    return description
+
+
+def _check_components(
+    description: Description,
+    services: Mapping[str, Value],
+    active: Mapping[str, Mapping[str, Value]],
+    project: service.Project,
+) -> None:
+    components = description.components
     # These remember the first build of each image, and the first service with each
     # `container_name`. A later service that contradicts the first one is refused.
     first_builds: dict[str, object] = {}
@@ -142,13 +159,6 @@ def _description(
         owner = components.get(service.network_owner(active[name], active, project))
         if owner and (owner.is_job or not owner.count):
             active[name]["network_mode"].refuse(f"{owner.name} has no container that keeps running")
-    # A service with an error has no component. Checking the whole deployment without it would only
-    # add false errors about the services that refer to it.
-    if len(components) == len(active):
-        with section.collected():
-            file_format.checked(description)
-    section.document.check()
-    return description
 
 
 def _active(place: Value, services: Mapping[str, Value]) -> dict[str, dict[str, Value]]:
@@ -200,24 +210,14 @@ def _components(
             if owner := service.network_owner(fields, active, project):
                 listed.append(service.Dependency(owner, fields["network_mode"]))
                 derived_fields[name]["NetworkMode"] = service.network_mode_for(owner, project)
-            for need in listed:
-                if need.service in active:
-                    needs[name].append(need)
-                elif need.is_required:
-                    need.place.refuse(
-                        f"there is no service {need.service}, or its profile is not active"
-                    )
+            needs[name].extend(_on_active_services(listed, active))
         with services[name].collected():
             images[name] = service.image_of(name, services[name], fields, project)
             if "build" in fields and "image" in fields:
                 built[fields["image"].text()] = images[name]
-    jobs = {
-        need.service
-        for own in needs.values()
-        for need in own
-        if need.condition == service.COMPLETED
-    }
-    needed = {need.service for own in needs.values() for need in own}
+    all_needs = [need for own in needs.values() for need in own]
+    jobs = {need.service for need in all_needs if need.condition == service.COMPLETED}
+    needed = {need.service for need in all_needs}
     components = {}
     for name, fields in active.items():
         with services[name].collected():
@@ -238,6 +238,17 @@ def _components(
             restarts_with = tuple(need.service for need in needs[name] if need.restarts)
             components[name] = replace(component, restarts_with=restarts_with)
     return components
+
+
+def _on_active_services(
+    listed: Sequence[service.Dependency], active: Collection[str]
+) -> Iterator[service.Dependency]:
+    """Yield the dependencies on active services, and refuse the others if they are required."""
+    for need in listed:
+        if need.service in active:
+            yield need
+        elif need.is_required:
+            need.place.refuse(f"there is no service {need.service}, or its profile is not active")
 
 
 def _with_ipv6(component: Component, names: Collection[str]) -> Component:

@@ -110,23 +110,23 @@ def compare(items: Iterable[Item], stored: Stored) -> Plan:
     """Sort the items by what the cluster has in their place."""
     plan = Plan()
     for item in items:
-        stored_key = stored.pairs.get(item.path)
-        stored_is_directory = item.path in stored.directories
-        same_lifetime = stored.expires(item) == bool(item.expiration)
-        if item.value is not None and stored_key:
-            group = (
-                plan.present if stored_key.value == item.value and same_lifetime else plan.different
-            )
-        elif item.value is not None:
-            group = plan.blocked if stored_is_directory else plan.missing
-        elif stored_key:
-            group = plan.blocked
-        elif stored_is_directory and not same_lifetime:
-            group = plan.different
-        else:
-            group = plan.present if item.metadata_key in stored.pairs else plan.missing
-        group.append(item)
+        _list_for(item, stored, plan).append(item)
     return plan
+
+
+def _list_for(item: Item, stored: Stored, plan: Plan) -> list[Item]:
+    stored_key = stored.pairs.get(item.path)
+    stored_is_directory = item.path in stored.directories
+    same_lifetime = stored.expires(item) == bool(item.expiration)
+    if item.value is not None and stored_key:
+        return plan.present if stored_key.value == item.value and same_lifetime else plan.different
+    if item.value is not None:
+        return plan.blocked if stored_is_directory else plan.missing
+    if stored_key:
+        return plan.blocked
+    if stored_is_directory and not same_lifetime:
+        return plan.different
+    return plan.present if item.metadata_key in stored.pairs else plan.missing
 
 
 def unverified(items: Iterable[Item], stored: Stored) -> list[Item]:
@@ -150,15 +150,20 @@ async def read(etcd: Client, items: Sequence[Item]) -> Stored:
             more = page.more
             for pair in page.kvs:
                 start = pair.key + b"\0"
-                path = pair.key.removeprefix(prefix)
                 if pair.key in wanted:
                     stored.pairs[pair.key] = pair
-                if prefix == layout.DIRS:
-                    stored.directories.add(path)
-                if prefix != layout.KEYS:
-                    while path := path.rpartition(b"/")[0]:  # each directory above it
-                        stored.directories.add(path)
+                stored.directories.update(_implied_directories(pair.key, prefix))
     return stored
+
+
+def _implied_directories(key: bytes, prefix: bytes) -> list[bytes]:
+    """Return the v2 directories whose existence follows from a v3 key with this prefix."""
+    path = key.removeprefix(prefix)
+    directories = [path] if prefix == layout.DIRS else []
+    if prefix != layout.KEYS:
+        while path := path.rpartition(b"/")[0]:
+            directories.append(path)
+    return directories
 
 
 async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
