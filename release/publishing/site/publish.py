@@ -102,17 +102,7 @@ def write(
         channel.name: tuple(_entries(store, state, channel, listed, settled))
         for channel in channels
     }
-    pairs = dict(_pairs(releases))
-    existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
-    pages = {}
-    for path, (before, after) in pairs.items():
-        # A missing comparison page is generated only for a channel's newest releases.
-        is_missing = path not in existing_comparisons
-        if is_missing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
-            changes = compare_releases(store.targets, before, after, read)
-            if changes is not None:
-                pages[path] = comparison(theme, before, after, changes)
-    comparison_paths = frozenset(existing_comparisons | pages.keys())
+    pages, comparison_paths = _comparisons(store, theme, releases, read)
     status = _signature_status(state)
     site = Site(
         theme, formats, channels, releases, status, compared=comparison_paths, feeds=feeds(listed)
@@ -133,6 +123,26 @@ def write(
         file.unlink()
     if set(input_digests.values()) != rendered_digests:
         store.replace(record, "\n".join(input_digests.values()).encode())
+
+
+def _comparisons(
+    store: Store,
+    theme: Theme,
+    releases: Mapping[str, tuple[Entry, ...]],
+    read: diff.SlotReader | None,
+) -> tuple[dict[str, str], frozenset[str]]:
+    """Render the missing comparison pages. Return them by path, and the paths of all such pages."""
+    pairs = dict(_pairs(releases))
+    existing_comparisons = {path for path in pairs if (store.directory / path).exists()}
+    pages = {}
+    for path, (before, after) in pairs.items():
+        # A missing comparison page is generated only for a channel's newest releases.
+        is_missing = path not in existing_comparisons
+        if is_missing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
+            changes = compare_releases(store.targets, before, after, read)
+            if changes is not None:
+                pages[path] = comparison(theme, before, after, changes)
+    return pages, frozenset(existing_comparisons | pages.keys())
 
 
 def _front_page(store: Store, site: Site) -> str:
@@ -194,18 +204,24 @@ def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
     advisories/stable/feed.atom. The copies of documents that are no longer published are removed.
     """
     for channel in state.channel_names():
-        prefix = target_path(channel, ADVISORIES, "")
-        wanted = {}
-        for path, supplement in listed.items():
-            if path.startswith(prefix):
-                copy = store.directory / names.fixed_path(channel, path.removeprefix(prefix))
-                wanted[copy] = supplement.location
+        wanted = _advisory_copies(store, channel, listed)
         for copy, signed in wanted.items():
             if (store.targets / signed).is_file():
                 store.mirror(store.targets / signed, copy)
         for file in (store.directory / names.fixed_path(channel, "")).glob("*.json"):
             if file not in wanted and _DOCUMENT.fullmatch(file.name):
                 file.unlink()
+
+
+def _advisory_copies(store: Store, channel: str, listed: Supplements) -> dict[Path, str]:
+    """Map the path of each advisory's copy to the location of the signed file."""
+    prefix = target_path(channel, ADVISORIES, "")
+    wanted = {}
+    for path, supplement in listed.items():
+        if path.startswith(prefix):
+            copy = store.directory / names.fixed_path(channel, path.removeprefix(prefix))
+            wanted[copy] = supplement.location
+    return wanted
 
 
 def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> None:

@@ -48,28 +48,36 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
         mtime = tree.log("HEAD")[0].time
         for name in tree.files():
             path = tree.root / name
-            info = tarfile.TarInfo(f"{prefix}/{name}")
-            parts = Path(name).parts
-            is_in_brands = parts[:2] == BRANDS.parts
-            # os/brands/NAME/FILE belongs to the brand NAME.
-            owner = parts[2] if is_in_brands and len(parts) > 3 else DEFAULT_BRAND
-            if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
-                continue
-            if Path(name) == BRANDS / owner / AUDIT_SETTINGS:
+            if _is_left_out(Path(name), brand) or (path.is_dir() and not path.is_symlink()):
                 continue
             data = b"" if path.is_symlink() else path.read_bytes()
+            is_in_brands = Path(name).parts[:2] == BRANDS.parts
             if is_in_brands and path not in test_keys and _PRIVATE_KEY.search(data):
                 private_keys.append(name)
                 continue
-            if path.is_symlink():
-                info.type = tarfile.SYMTYPE
-                info.linkname = os.readlink(path)
-            is_executable = path.lstat().st_mode & 0o100
-            info.mode = 0o755 if is_executable else 0o644
-            info.size = len(data)
+            info = _member(f"{prefix}/{name}", path, len(data))
             info.mtime = mtime
             tar.addfile(info, io.BytesIO(data))
     return out.getvalue(), tuple(private_keys)
+
+
+def _is_left_out(file: Path, brand: str) -> bool:
+    """Return whether a file belongs to another brand, or has the audit's settings."""
+    parts = file.parts
+    # os/brands/NAME/FILE belongs to the brand NAME.
+    owner = parts[2] if parts[:2] == BRANDS.parts and len(parts) > 3 else DEFAULT_BRAND
+    return owner not in (brand, DEFAULT_BRAND) or file == BRANDS / owner / AUDIT_SETTINGS
+
+
+def _member(name: str, path: Path, size: int) -> tarfile.TarInfo:
+    info = tarfile.TarInfo(name)
+    if path.is_symlink():
+        info.type = tarfile.SYMTYPE
+        info.linkname = os.readlink(path)
+    is_executable = path.lstat().st_mode & 0o100
+    info.mode = 0o755 if is_executable else 0o644
+    info.size = size
+    return info
 
 
 def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> bytes:

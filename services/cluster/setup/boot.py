@@ -1,5 +1,7 @@
 """The two services that turn a machine's seed into its place in a cluster.
 
+The *seed* is what the machine's config gives it for joining: a worker's token, or a `MemberSeed`.
+
 `fleet-setup.service` runs before etcd and fleetd at every boot, and never waits for the network.
 If there is work that needs the network, it starts `fleet-join.service`, which retries until that
 work is done. `fleet-join.service` is also started later: by fleetd when the machine's address or
@@ -112,9 +114,7 @@ class Setup:
                 if isinstance(error, membership.FoundersMissing):
                     with suppress(OSError):  # This machine's etcd has the port, and answers.
                         probe_server.start()
-                is_permanent = isinstance(error, SeedError) or (
-                    isinstance(error, JoinError) and error.permanent
-                )
+                is_permanent = _is_permanent(error)
                 state = "cannot join" if is_permanent else "is still trying to join"
                 line = f"This machine {state} its cluster: {system.describe(error)}"
                 if line != reported:
@@ -335,6 +335,10 @@ class Setup:
         if line:
             log.error("%s", line)
         system.show_problem(self.paths, line)
+
+
+def _is_permanent(error: Exception) -> bool:
+    return isinstance(error, SeedError) or (isinstance(error, JoinError) and error.permanent)
 
 
 def _delays() -> Iterator[float]:

@@ -1,4 +1,7 @@
-"""Plans the scripts of user data: which of them are due, and how a `#!` script is started."""
+"""Plans the scripts of user data: which of them are due, and how a `#!` script is started.
+
+A *marker* is the file that records which scripts of one name have run, and on which instance.
+"""
 
 from __future__ import annotations
 
@@ -108,9 +111,15 @@ def _once(
             recorded.append(entry)
             yield RunScript(script, instance.id, once.marker(path, recorded))
     runs_nothing = len(recorded) == len(history)
-    if history and runs_nothing and machine.node(failure_path(path)):
-        failures = machine.content(failure_path(path)).decode(errors="replace").splitlines()
-        notes += (f"on an earlier run, {failure}" for failure in failures)
+    if history and runs_nothing:
+        notes += _earlier_failures(path, machine)
+
+
+def _earlier_failures(marker_path: str, machine: MachineView) -> list[str]:
+    if not machine.node(failure_path(marker_path)):
+        return []
+    failures = machine.content(failure_path(marker_path)).decode(errors="replace").splitlines()
+    return [f"on an earlier run, {failure}" for failure in failures]
 
 
 def _fingerprint(script: Script, instance: Instance) -> str:

@@ -40,10 +40,7 @@ def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> li
         return [*parent_items, *child_items]
     names = [schema.key_of(inner, item) for item in parent_items]
     new = {schema.key_of(inner, item): item for item in child_items}
-    # Some lists share their names: a child's link replaces the parent's file of the same path.
-    shared = schema.SHARED_KEYS.get(kind, ())
-    siblings = [other for other in shared if other != key] if key in shared else []
-    elsewhere = {schema.key_of(inner, item) for other in siblings for item in child.get(other, [])}
+    elsewhere = _names_in_siblings(child, kind, key, inner)
     result = []
     for name, item in zip(names, parent_items, strict=True):
         if name in new:
@@ -55,6 +52,13 @@ def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> li
             result.append(item)
     known = set(names)
     return result + [item for name, item in new.items() if name not in known]
+
+
+def _names_in_siblings(child: Object, kind: str, key: str, inner: str) -> set[Any]:
+    # Some lists share their names: a child's link replaces the parent's file of the same path.
+    shared = schema.SHARED_KEYS.get(kind, ())
+    siblings = [other for other in shared if other != key] if key in shared else []
+    return {schema.key_of(inner, item) for other in siblings for item in child.get(other, [])}
 
 
 def fold(items: list[Any], kind: str) -> list[Any]:

@@ -1,6 +1,7 @@
 """Generates the inventory of an image from its root tree, and adds a brand's files to it.
 
 Only what a check reads is recorded, so most changes to the image leave the inventory as it is.
+A directory whose contents are not all recorded has an entry named `UNLISTED`.
 """
 
 from __future__ import annotations
@@ -74,14 +75,7 @@ def scan(root_tar: Path) -> Inventory:
                 data = stream.read() if stream else b""
             if _TMPFILES.fullmatch(path):
                 tmpfiles += data.decode().splitlines()
-            kind = "directory" if member.isdir() else "link" if member.issym() else "file"
-            node = Node(kind, member.mode & 0o7777, member.uid, member.gid)
-            parent = path.rpartition("/")[0]
-            if wanted:
-                content = _relevant(path, data) if kind == "file" else None
-                inventory.add(path, node, target=member.linkname, content=content)
-            elif _LISTED.fullmatch(parent):
-                inventory.add(f"{parent}/{UNLISTED}", Node("file"))
+            _add_member(inventory, path, member, data)
     for directory in _VOLATILE:
         inventory.add(f"{directory}/{UNLISTED}", Node("file"))
     _add_tmpfiles(inventory, tmpfiles)
@@ -128,6 +122,17 @@ def add_kernel_features(inventory: Inventory, kernel_config: str) -> None:
     for directory in ("/sys/block", "/sys/block/zram0"):
         inventory.add(directory, _DIRECTORY)
         inventory.add(f"{directory}/{UNLISTED}", Node("file"))
+
+
+def _add_member(inventory: Inventory, path: str, member: tarfile.TarInfo, data: bytes) -> None:
+    kind = "directory" if member.isdir() else "link" if member.issym() else "file"
+    node = Node(kind, member.mode & 0o7777, member.uid, member.gid)
+    parent = path.rpartition("/")[0]
+    if _LISTED.fullmatch(path):
+        content = _relevant(path, data) if kind == "file" else None
+        inventory.add(path, node, target=member.linkname, content=content)
+    elif _LISTED.fullmatch(parent):
+        inventory.add(f"{parent}/{UNLISTED}", Node("file"))
 
 
 def _relevant(path: str, data: bytes) -> bytes | None:

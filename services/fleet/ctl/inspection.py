@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from urllib.parse import quote
 
 from services.fleet.client.api import Client, Json
@@ -41,23 +41,30 @@ def explain(client: Client, flags: Arguments) -> int:
     if not flags.args:
         raise FleetError("No units given")
     rows = []
-    for argument in flags.args:
-        matched = find(client, [argument]) if is_pattern(argument) else []
-        names = [unit["name"] for unit in matched] or [from_argument(argument)]
-        for name in names:
-            try:
-                explanation = client.call("GET", f"units/{quote(name)}/reasons")
-            except ApiError as error:
-                if error.code != 404:
-                    raise
-                raise FleetError(f"Unit {name} not found") from error
-            rows.append({"name": name, **explanation})
-            if not flags.json:
-                for reason in explanation.get("reasons", ()):
-                    print(with_name(name, reason))
+    for name in _unit_names(client, flags.args):
+        explanation = _explanation(client, name)
+        rows.append({"name": name, **explanation})
+        if not flags.json:
+            for reason in explanation.get("reasons", ()):
+                print(with_name(name, reason))
     if flags.json:
         print(json.dumps(rows, indent=2))
     return 0
+
+
+def _unit_names(client: Client, arguments: Iterable[str]) -> Iterator[str]:
+    for argument in arguments:
+        matched = find(client, [argument]) if is_pattern(argument) else []
+        yield from [unit["name"] for unit in matched] or [from_argument(argument)]
+
+
+def _explanation(client: Client, name: str) -> Json:
+    try:
+        return client.call("GET", f"units/{quote(name)}/reasons")
+    except ApiError as error:
+        if error.code != 404:
+            raise
+        raise FleetError(f"Unit {name} not found") from error
 
 
 def top(client: Client, flags: Arguments) -> int:

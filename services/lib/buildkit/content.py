@@ -103,12 +103,20 @@ async def _ingest(call: StreamCall, directory: Path, file: BinaryIO) -> None:
         response = WriteResponse(action=request.action, offset=file.tell(), total=total)
         if request.action == WriteRequest.COMMIT:
             response.digest = f"sha256:{hashed.hexdigest()}"
-            # An empty digest or a total of 0 means that the daemon did not announce one.
-            if expected not in ("", response.digest) or total not in (0, file.tell()):
-                raise GrpcError(Status.FAILED_PRECONDITION, f"content {expected} is damaged")
-            file.flush()
-            await asyncio.to_thread(os.fsync, file.fileno())
-            Path(file.name).replace(blob_path(directory, response.digest))
-        await call.send(response.SerializeToString())
-        if request.action == WriteRequest.COMMIT:
+            _check_blob(response, expected)
+            await _commit(file, blob_path(directory, response.digest))
+            await call.send(response.SerializeToString())
             return
+        await call.send(response.SerializeToString())
+
+
+def _check_blob(written: WriteResponse, expected: str) -> None:
+    # An empty digest or a total of 0 means that the daemon did not announce one.
+    if expected not in ("", written.digest) or written.total not in (0, written.offset):
+        raise GrpcError(Status.FAILED_PRECONDITION, f"content {expected} is damaged")
+
+
+async def _commit(file: BinaryIO, path: Path) -> None:
+    file.flush()
+    await asyncio.to_thread(os.fsync, file.fileno())
+    Path(file.name).replace(path)

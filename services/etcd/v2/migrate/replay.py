@@ -1,7 +1,7 @@
 """Applies upstream's Raft entries to a `Tree`. This module does no I/O.
 
 Membership changes are replayed too: upstream keeps its members in the v2 store, so they use up
-indexes.
+indexes. *Upstream* is the original etcd, which wrote the entries.
 """
 
 from __future__ import annotations
@@ -118,14 +118,19 @@ def _put(tree: Tree, request: Request) -> None:
     if request.prev_exist is False:
         tree.create(parts, None if request.is_dir else request.value, request.expiration)
     elif request.prev_exist or request.prev_index or request.prev_value:
-        is_directory = old is not None and old.children is not None
-        always_fails = is_directory and _is_3_5(tree)
-        if _comparison_holds(tree, request) and not always_fails:
+        if _can_update(tree, request):
             tree.update(parts, value, request.expiration)
     elif parts[:2] == MEMBERS and tree.find(parts[:3]) is None:
         return  # A member published its attributes after it was removed.
     elif old or not request.refresh:
         tree.create(parts, None if request.is_dir else value, request.expiration, replace=True)
+
+
+def _can_update(tree: Tree, request: Request) -> bool:
+    old = tree.find(request.parts)
+    is_directory = old is not None and old.children is not None
+    always_fails = is_directory and _is_3_5(tree)
+    return _comparison_holds(tree, request) and not always_fails
 
 
 def _is_3_5(tree: Tree) -> bool:
@@ -149,7 +154,13 @@ def _change_members(tree: Tree, change: Message) -> None:
         if tree.delete((*MEMBERS, name), recursive=True):
             tree.create((*_REMOVED, name), b"")
         return
-    context = change.data(_CONTEXT_FIELD)  # the member, as JSON
+    _set_member(tree, kind, name, change.data(_CONTEXT_FIELD), members)
+
+
+def _set_member(
+    tree: Tree, kind: int, name: bytes, context: bytes, members: dict[bytes, dict[str, Any]]
+) -> None:
+    """Add, promote or update a member. `context` describes it, as JSON."""
     wanted = _object(context)
     path = (*MEMBERS, name, _RAFT_ATTRIBUTES)
     if wanted.get("isPromote"):
