@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from typing import IO
 
 from release.sbom.copyright import Licences, read, statements
 from services.lib.release.debian_changelog import ChangelogEntry, parse
@@ -109,19 +110,22 @@ def _read(path: Path) -> tuple[DebMetadata, str]:
             parts = where.removeprefix(_DOC).split("/")
             if member.issym() and parts[0] == name:
                 doc_package = doc_package or _link_target_package(member.linkname, name)
-            if not member.isreg() or len(parts) != 2:
-                continue
-            _, file_name = parts
-            kind = file_name.partition(".")[0]
-            content = tar.extractfile(member)
-            if kind in texts and content is not None:
-                data = content.read()
-                plain = gzip.decompress(data) if file_name.endswith(".gz") else data
-                # changelog.Debian.gz takes precedence over changelog.gz.
-                if kind == "changelog" and "Debian" not in file_name and texts[kind]:
-                    continue
-                texts[kind] = plain.decode("utf-8", "replace")
+            if member.isreg() and len(parts) == 2:
+                _keep_document(texts, parts[1], tar.extractfile(member))
     return metadata_of(control, texts["copyright"], texts["changelog"]), doc_package
+
+
+def _keep_document(texts: dict[str, str], file_name: str, content: IO[bytes] | None) -> None:
+    """Put a file's text into `texts`, if that has a key for its kind."""
+    kind = file_name.partition(".")[0]
+    if kind not in texts or content is None:
+        return
+    data = content.read()
+    plain = gzip.decompress(data) if file_name.endswith(".gz") else data
+    # changelog.Debian.gz takes precedence over changelog.gz.
+    is_outranked = kind == "changelog" and "Debian" not in file_name and texts[kind]
+    if not is_outranked:
+        texts[kind] = plain.decode("utf-8", "replace")
 
 
 def _link_target_package(link: str, name: str) -> str:

@@ -126,6 +126,19 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
             raise DecodeError(
                 f"{description}: pass the config as plain text, or compress it with gzip"
             )
+    result = _decode(data, notes)
+    if result.startswith("\ufeff"):
+        notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))
+    if controls := [offset for offset in map(result.find, _CONTROLS) if offset >= 0]:
+        line = result.count("\n", 0, min(controls)) + 1
+        control = result[min(controls)]
+        raise DecodeError(f"not text: it contains the character U+{ord(control):04X}", line)
+    result = result.removeprefix("\ufeff")
+    return result.replace("\r\n", "\n").replace("\r", "\n") if "\r" in result else result
+
+
+def _decode(data: bytes, notes: list[Finding]) -> str:
+    """Detect the character encoding, and decode. Raises DecodeError."""
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), "")
     if not encoding and b"\0" in data[:2]:
         encoding = "utf-16-le" if data[1:2] == b"\0" else "utf-16-be"
@@ -135,19 +148,11 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
     else:
         data = data.rstrip(b"\0")  # padding of a block or a fixed-size field
     try:
-        result = data.decode(encoding or "utf-8")
+        return data.decode(encoding or "utf-8")
     except UnicodeDecodeError as error:
         if encoding:
             raise DecodeError(f"not valid {shown_encoding}: save it as UTF-8") from error
-        result = _decode_cp1252(data, error, notes)
-    if result.startswith("\ufeff"):
-        notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))
-    if controls := [offset for offset in map(result.find, _CONTROLS) if offset >= 0]:
-        line = result.count("\n", 0, min(controls)) + 1
-        control = result[min(controls)]
-        raise DecodeError(f"not text: it contains the character U+{ord(control):04X}", line)
-    result = result.removeprefix("\ufeff")
-    return result.replace("\r\n", "\n").replace("\r", "\n") if "\r" in result else result
+        return _decode_cp1252(data, error, notes)
 
 
 def _decode_cp1252(data: bytes, error: UnicodeDecodeError, notes: list[Finding]) -> str:

@@ -76,6 +76,11 @@ class Cleanup:
                 self._clean_file(top, path, info, parent)
             elif str(path) in self.shipped.paths and _is_whiteout(info):
                 path.unlink()
+        self._clean_links(walked)
+        self._remove_emptied(walked)
+        self._resolve_clashes({top, *(path for path, _, _ in walked if is_directory(path))})
+
+    def _clean_links(self, walked: list[_Found]) -> None:
         links = [path for path, info, _ in walked if stat.S_ISLNK(info.st_mode)]
         # Removing a link can make those that lead to it stale.
         while stale := {path for path in links if self._is_stale_link(path)}:
@@ -86,8 +91,6 @@ class Cleanup:
             self._remove_emptied(walked)
         for path in filter(self._is_outdated_copy, links):
             self._remove(path, keep=False)
-        self._remove_emptied(walked)
-        self._resolve_clashes({top, *(path for path, _, _ in walked if is_directory(path))})
 
     def _clean_file(
         self, top: Path, path: Path, info: os.stat_result, parent: os.stat_result

@@ -238,25 +238,31 @@ def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Setting
     if variables := dict.fromkeys(name for job in jobs for name in job.variables):
         click.echo(f"define these CI variables, which are not secret: {', '.join(variables)}")
     if platform == "github":
-        branches = f"the default branch and {github.HOTFIX_BRANCHES}"
-        click.echo(f"create the environments, and limit them to {branches}")
-        click.echo(
-            f"protect {branches} with a ruleset that restricts creation and requires reviews"
-        )
-        click.echo(f"let deploy keys bypass it; {github.DEPLOY_KEY} is one that has write access")
+        _print_github_setup()
     else:
-        click.echo("protect the default branch and hotfix/*")
-        click.echo(f"{gitlab.PUSH_TOKEN} is a project access token that may push to them")
-        for pipeline in pipelines:
-            if pipeline.cron:
-                click.echo(
-                    f"add a schedule '{pipeline.cron}' with the input pipeline = {pipeline.name}"
-                )
+        _print_gitlab_setup(pipelines)
     if any(login in ("vault", "aws") for job in jobs for login in job.logins):
         command = "./strake ci access github --project PATH"
         if platform == "gitlab":
             command = "./strake ci access gitlab --project PATH"
         suggest("create the jobs' roles", command=command)
+
+
+def _print_github_setup() -> None:
+    branches = f"the default branch and {github.HOTFIX_BRANCHES}"
+    click.echo(f"create the environments, and limit them to {branches}")
+    click.echo(f"protect {branches} with a ruleset that restricts creation and requires reviews")
+    click.echo(f"let deploy keys bypass it; {github.DEPLOY_KEY} is one that has write access")
+
+
+def _print_gitlab_setup(pipelines: Sequence[Pipeline]) -> None:
+    click.echo("protect the default branch and hotfix/*")
+    click.echo(f"{gitlab.PUSH_TOKEN} is a project access token that may push to them")
+    for pipeline in pipelines:
+        if pipeline.cron:
+            click.echo(
+                f"add a schedule '{pipeline.cron}' with the input pipeline = {pipeline.name}"
+            )
 
 
 def _warn(jobs: Sequence[Job], settings: Settings) -> None:
@@ -279,17 +285,22 @@ def _warn(jobs: Sequence[Job], settings: Settings) -> None:
 def _warn_of_runners(keyring: Keyring, settings: Settings) -> None:
     """Warn if a hosted runner is too small for the builds, or for the channels' checks."""
     variant_count = len(load_brand(brand_dir(settings.brand)).variants)
-    # The CPU minutes of the checks, for each channel that a release enters only after passing them.
-    check_minutes = {}
-    if policy := keyring.qualification:
-        for channel in filter(keyring.gates, keyring.channels):
-            required = checks.required(policy, channel)
-            check_minutes[channel] = sum(job.row.cpu_minutes for job in required)
+    check_minutes = _check_minutes(keyring)
     for label in dict.fromkeys((settings.runner, settings.test_runner)):
         if runner := runners.hosted(label):
             runs_checks = label == settings.runner
             for problem in runner.shortfalls(variant_count, check_minutes if runs_checks else {}):
                 click.echo(f"warning: {problem}", err=True)
+
+
+def _check_minutes(keyring: Keyring) -> dict[str, int]:
+    """Return the CPU minutes of the checks, for each channel that requires some."""
+    check_minutes = {}
+    if policy := keyring.qualification:
+        for channel in filter(keyring.gates, keyring.channels):
+            required = checks.required(policy, channel)
+            check_minutes[channel] = sum(job.row.cpu_minutes for job in required)
+    return check_minutes
 
 
 def _warn_of_identities(keyring: Keyring, platform: str, brand: str) -> None:

@@ -197,26 +197,10 @@ def _by_record(
     is_debian_kernel: bool,
 ) -> Finding | None:
     """Return the finding by the kernel's own record, or None if Debian's verdict counts."""
-    note = ""
     if verdict.status is Status.NOT_AFFECTED:
         return None
-    if of_debian is not None:
-        both_clear_it = not (verdict.status.applies or of_debian.status.applies)
-        if both_clear_it or of_debian.status is Status.FIXABLE:
-            return None
-        if verdict.status is Status.OPEN and of_debian.status is Status.FIXED:
-            # Within a series, Debian adds fixes of its own. An older one may have been lost.
-            fixed_in = kernel.upstream_version(of_debian.fixed_version)
-            ours = kernel.upstream_version(source.version)
-            if verdict.undetermined or kernel.is_same_series(fixed_in, ours):
-                return None
-            note = f"Debian lists it as fixed in {of_debian.fixed_version}, but the kernel does not"
-        elif verdict.status is Status.OPEN and of_debian.status is Status.NOT_AFFECTED:
-            if is_debian_kernel:
-                return None
-            note = "Debian's own kernel is not affected, but this one has other options"
-    if verdict.status is Status.OPEN and verdict.fixed_version:
-        note = f"Linux {verdict.fixed_version} has the fix"
+    if of_debian is not None and _debian_prevails(source, verdict, of_debian, is_debian_kernel):
+        return None
     return Finding(
         record.id,
         source.name,
@@ -227,9 +211,38 @@ def _by_record(
         Severity(record.severity),
         record.title,
         verdict.fixed_version if verdict.status is Status.FIXED else "",
-        note=note,
+        note=_record_note(verdict, of_debian),
         undetermined=verdict.undetermined,
     )
+
+
+def _debian_prevails(
+    source: Source, verdict: kernel.Verdict, of_debian: debian.Verdict, is_debian_kernel: bool
+) -> bool:
+    both_clear_it = not (verdict.status.applies or of_debian.status.applies)
+    if both_clear_it or of_debian.status is Status.FIXABLE:
+        return True
+    if verdict.status is not Status.OPEN:
+        return False
+    if of_debian.status is Status.FIXED:
+        # Within a series, Debian adds fixes of its own. An older one may have been lost.
+        fixed_in = kernel.upstream_version(of_debian.fixed_version)
+        ours = kernel.upstream_version(source.version)
+        return verdict.undetermined or kernel.is_same_series(fixed_in, ours)
+    return of_debian.status is Status.NOT_AFFECTED and is_debian_kernel
+
+
+def _record_note(verdict: kernel.Verdict, of_debian: debian.Verdict | None) -> str:
+    """Return the note of a finding in which the kernel's record prevails."""
+    if verdict.status is not Status.OPEN:
+        return ""
+    if verdict.fixed_version:
+        return f"Linux {verdict.fixed_version} has the fix"
+    if of_debian is not None and of_debian.status is Status.FIXED:
+        return f"Debian lists it as fixed in {of_debian.fixed_version}, but the kernel does not"
+    if of_debian is not None and of_debian.status is Status.NOT_AFFECTED:
+        return "Debian's own kernel is not affected, but this one has other options"
+    return ""
 
 
 def _examined(
@@ -313,6 +326,11 @@ def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:
     if contents.wheels and not feeds.of_python:
         names = ", ".join(sorted(wheel.binaries[0].name for wheel in contents.wheels))
         yield f"No feed covers these packages: {names}. Name one with --python-feed."
+    yield from _uncovered_parts(contents, feeds)
+    yield from _untracked_sources(contents, feeds)
+
+
+def _uncovered_parts(contents: Contents, feeds: Feeds) -> Iterator[str]:
     uncovered = {
         (part, source.debian)
         for source in contents.sources
@@ -322,6 +340,9 @@ def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:
     }
     for part, release in sorted(uncovered):
         yield f"{part} is not audited, because the Debian feed has no entry for Debian {release}."
+
+
+def _untracked_sources(contents: Contents, feeds: Feeds) -> Iterator[str]:
     others = feeds.debian_releases - {contents.debian}
     removed = {
         source.name

@@ -122,9 +122,11 @@ def find(client: Client, arguments: Sequence[str], templates: bool = False) -> l
     selected: dict[str, Json] = {}
     for argument in arguments:
         if argument in globs:
-            for candidate in candidates:
-                if matches(candidate["name"], argument):
-                    selected[candidate["name"]] = candidate
+            selected |= _matching(candidates, argument)
         elif unit := known[from_argument(argument)]:
             selected[unit["name"]] = unit
     return list(selected.values())
+
+
+def _matching(units: Iterable[Json], glob: str) -> dict[str, Json]:
+    return {unit["name"]: unit for unit in units if matches(unit["name"], glob)}

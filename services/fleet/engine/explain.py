@@ -22,15 +22,8 @@ def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
         count = sum(machine_id in job.assignments for machine_id in live)
         locations = f"{name} is on {count} of {len(live)} machines"
         return (locations, *infeasible_reasons(cluster, job))
-    if job.holder is not None:
-        machine_id = job.holder.machine.id[:SHORT_ID_LENGTH]
-        assignment = job.assignments.get(job.holder.machine.id)
-        if assignment is None or assignment.desired is JobState.INACTIVE:
-            return (f"{name} is waiting for {machine_id} to stop it",)
-        if job.holder.alive:
-            return (f"{name} is on {machine_id}: {job.reason or 'placed by a previous leader'}",)
-        if job.unit.requirements.cut_off is CutOff.STAY or cluster.has_local_data(job):
-            return (f"{name} stays on {machine_id}, which is down: it is only moved manually",)
+    if placement := _placement(cluster, name, job):
+        return (placement,)
     if home := cluster.home_of(job):
         reason = cluster.infeasible_reason(home, job) or "not the machine of its MachineOf="
         return (
@@ -43,6 +36,21 @@ def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
         *_unmet_dependencies(cluster, name),
         *infeasible_reasons(cluster, job),
     )
+
+
+def _placement(cluster: ClusterState, name: str, job: Job) -> str:
+    """Return which machine a unit is tied to, or "" if it waits for another."""
+    if job.holder is None:
+        return ""
+    machine_id = job.holder.machine.id[:SHORT_ID_LENGTH]
+    assignment = job.assignments.get(job.holder.machine.id)
+    if assignment is None or assignment.desired is JobState.INACTIVE:
+        return f"{name} is waiting for {machine_id} to stop it"
+    if job.holder.alive:
+        return f"{name} is on {machine_id}: {job.reason or 'placed by a previous leader'}"
+    if job.unit.requirements.cut_off is CutOff.STAY or cluster.has_local_data(job):
+        return f"{name} stays on {machine_id}, which is down: it is only moved manually"
+    return ""
 
 
 def global_targets(cluster: ClusterState, name: str) -> list[str]:

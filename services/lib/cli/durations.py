@@ -38,6 +38,19 @@ def parse_duration(
     """
     quoted = quote_text(text)
     body = text[1:] if text[:1] in ("-", "+") else text
+    nanos = _sum_of_terms(body, quoted, bare_seconds=bare_seconds)
+    if nanos / _SECOND > maximum or math.isinf(nanos):
+        raise GoError(f"time: invalid duration {quoted}")
+    is_negative = text.startswith("-") and nanos != 0  # `-0s` is simply zero.
+    if not is_negative:
+        return nanos / _SECOND
+    if not negative:
+        raise GoError(f"negative duration {text}")
+    return -nanos / _SECOND
+
+
+def _sum_of_terms(body: str, quoted: str, *, bare_seconds: bool) -> float:
+    """Return an unsigned duration in nanoseconds. `quoted` is the whole text, for a GoError."""
     nanos = 0.0
     position = 0
     while term := re.compile(_TERM).match(body, position):
@@ -53,16 +66,9 @@ def parse_duration(
             raise GoError(f"time: unknown unit {quote_text(unit)} in duration {quoted}")
         nanos = nanos + float(number) * unit_nanos
         position = term.end()
-    is_malformed = not body or position < len(body)
-    is_too_long = nanos / _SECOND > maximum or math.isinf(nanos)
-    if is_malformed or is_too_long:
+    if not body or position < len(body):
         raise GoError(f"time: invalid duration {quoted}")
-    is_negative = text.startswith("-") and nanos != 0  # `-0s` is simply zero.
-    if not is_negative:
-        return nanos / _SECOND
-    if not negative:
-        raise GoError(f"negative duration {text}")
-    return -nanos / _SECOND
+    return nanos
 
 
 def duration(text: str, *, bare_seconds: bool = False, maximum: float = _GO_MAXIMUM) -> float:
