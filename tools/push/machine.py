@@ -105,12 +105,7 @@ class DevelopmentMachine:
             stop=actions.stop,
             commands=actions.commands,
         )
-        # A changed path that is not in `digests` was pushed earlier, and is now as in the image.
-        for path in changed[:_MAX_LISTED]:
-            verb = "pushed" if path in digests else "restored"
-            self.say(f"{verb if path in tree else 'removed'} /{path}")
-        if len(changed) > _MAX_LISTED:
-            self.say(f"and {counted(len(changed) - _MAX_LISTED, 'more file')}")
+        self._list_changes(changed, tree, digests)
         for line in etc_merge_output:
             if not line.startswith(("updated ", "removed ")):
                 self.say(f"note: {printable(line)}")
@@ -121,6 +116,16 @@ class DevelopmentMachine:
         has_started_units = self._restart([*actions.restart, *also], actions.start)
         if not has_started_units and not actions.stop:
             self.say("restarted nothing: no running unit is known to use that; see --restart")
+
+    def _list_changes(
+        self, changed: Sequence[str], tree: set[str], digests: Mapping[str, object]
+    ) -> None:
+        # A changed path that is not in `digests` was pushed earlier, and is now as in the image.
+        for path in changed[:_MAX_LISTED]:
+            verb = "pushed" if path in digests else "restored"
+            self.say(f"{verb if path in tree else 'removed'} /{path}")
+        if len(changed) > _MAX_LISTED:
+            self.say(f"and {counted(len(changed) - _MAX_LISTED, 'more file')}")
 
     def _restart(self, units: Sequence[str], start: Mapping[str, str]) -> bool:
         """Restart `units`, start the newly enabled ones, and return whether there was any unit.

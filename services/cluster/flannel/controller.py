@@ -145,14 +145,7 @@ class Controller:
             # Deadlines are compared with the start of the pass. One that is reached during the
             # pass may have been missed by it, and so causes another pass.
             began = loop.time()
-            try:
-                succeeded = await self._pass(notes)
-            except (StrakeError, OSError) as error:
-                waiting = isinstance(error, UplinkError) and loop.time() < wait_until
-                if not (self.ready.is_set() or waiting):
-                    raise
-                notes.append(f"warning: {describe(error)}")
-                succeeded = False
+            succeeded = await self._try_pass(notes, wait_until)
             # A pass may succeed with only the saved state, before etcd has answered or failed. Its
             # notes are not logged, because they are incomplete.
             if self._snapshot or self._etcd_error or not succeeded:
@@ -161,12 +154,26 @@ class Controller:
             failures = 0 if succeeded else failures + 1
             retry_at = loop.time() + _RETRY.delay(failures)
             deadline = min(deadlines, default=math.inf) if succeeded else retry_at
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline if deadline < math.inf else None):
-                    await self._changed.wait()
-            if self.ready.is_set():
-                await asyncio.sleep(_PAUSE_S)
+            await self._await_change(deadline)
         follower.result()
+
+    async def _await_change(self, deadline: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline if deadline < math.inf else None):
+                await self._changed.wait()
+        if self.ready.is_set():
+            await asyncio.sleep(_PAUSE_S)
+
+    async def _try_pass(self, notes: list[str], uplink_deadline: float) -> bool:
+        try:
+            return await self._pass(notes)
+        except (StrakeError, OSError) as error:
+            now = asyncio.get_running_loop().time()
+            waiting = isinstance(error, UplinkError) and now < uplink_deadline
+            if not (self.ready.is_set() or waiting):
+                raise
+            notes.append(f"warning: {describe(error)}")
+            return False
 
     async def _pass(self, notes: list[str]) -> bool:
         """Compare everything once. Return False if something must be tried again."""
@@ -181,17 +188,7 @@ class Controller:
             survey = await _in_thread(self._local.survey)
         tried_etcd = bool(self._snapshot or self._etcd_error)
         if self._snapshot:
-            try:
-                succeeded = await self._synchronize(self._snapshot, survey, notes)
-            except StoreError as error:
-                notes.append(f"cannot lease a subnet yet: {describe(error)}")
-                succeeded = False
-            except StrakeError as error:
-                if not self.state:
-                    raise
-                notes.append(f"warning: keeping {self.state.subnet}: {describe(error)}")
-                # An invalid config needs no retry, because the watch reports when it changes.
-                succeeded = isinstance(error, ConfigError)
+            succeeded = await self._try_synchronize(self._snapshot, survey, notes)
         elif self._etcd_error:
             notes.append(f"waiting for etcd: {self._etcd_error}")
         if self.state:
@@ -221,6 +218,19 @@ class Controller:
         self._peers = peers
         if outcome.containers_moved:
             moves.announce()
+
+    async def _try_synchronize(self, snapshot: Snapshot, survey: Survey, notes: list[str]) -> bool:
+        try:
+            return await self._synchronize(snapshot, survey, notes)
+        except StoreError as error:
+            notes.append(f"cannot lease a subnet yet: {describe(error)}")
+            return False
+        except StrakeError as error:
+            if not self.state:
+                raise
+            notes.append(f"warning: keeping {self.state.subnet}: {describe(error)}")
+            # An invalid config needs no retry, because the watch reports when it changes.
+            return isinstance(error, ConfigError)
 
     async def _synchronize(self, snapshot: Snapshot, survey: Survey, notes: list[str]) -> bool:
         """Update the state and this machine's lease. Return False if a retry is needed.
@@ -257,10 +267,8 @@ class Controller:
         # The config may have changed since the snapshot, and the subnet be from the new network.
         if not config.admits(acquired.subnet):
             config = self._parse(await self._subnets.read())
-        if previous and previous != acquired.subnet:
-            self._say(f"warning: the subnet changes from {previous} to {acquired.subnet}")
-        elif previous and not has_lease:
-            self._say(f"the lease of {previous} was lost, and has been acquired again")
+        if previous:
+            self._report_acquired(str(previous), str(acquired.subnet), had_lease=has_lease)
         known = self.state.leases if self.state else _values(snapshot)
         if has_lease:  # This machine's previous lease must not be routed as a peer's.
             known = tuple(
@@ -271,6 +279,12 @@ class Controller:
         self.must_claim = False
         self._paths.settled.touch()
         return True
+
+    def _report_acquired(self, previous: str, subnet: str, *, had_lease: bool) -> None:
+        if previous != subnet:
+            self._say(f"warning: the subnet changes from {previous} to {subnet}")
+        elif not had_lease:
+            self._say(f"the lease of {previous} was lost, and has been acquired again")
 
     def _holds_lease(self, snapshot: Snapshot) -> bool:
         name = leases.name_of(self.state.subnet) if self.state else ""

@@ -71,23 +71,26 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
     has_default_user = bool(default_entries) and not any(user.keys_only for user in default_entries)
     if has_default_user and default not in (DEFAULT_USER, "root"):
         users.append(_administrator(default_entries))
-    key_recipients = [DEFAULT_USER]
-    if has_default_user:
-        key_recipients.append(default)
-    if config.values.get("disable_root") is False:
-        key_recipients.append("root")
-    key_urls = tuple(_imported(config, report))
-    if top_level_keys or key_urls:
-        users += [
-            User(name, keys=top_level_keys, key_urls=key_urls)
-            for name in dict.fromkeys(key_recipients)
-        ]
+    recipients = [DEFAULT_USER, default] if has_default_user else [DEFAULT_USER]
+    users += _key_recipients(config, recipients, top_level_keys, report)
     return Accounts(
         users=tuple(users),
         groups=tuple(group for node in config.nodes("groups") for group in _groups(node, report)),
         passwords=tuple(changes),
         default_user=default if has_default_user and default != DEFAULT_USER else None,
     )
+
+
+def _key_recipients(
+    config: Record, names: list[str], top_level_keys: tuple[str, ...], report: Report
+) -> list[User]:
+    """Return entries that give the top-level keys to `names`, and to root if the config asks."""
+    if config.values.get("disable_root") is False:
+        names = [*names, "root"]
+    key_urls = tuple(_imported(config, report))
+    if not (top_level_keys or key_urls):
+        return []
+    return [User(name, keys=top_level_keys, key_urls=key_urls) for name in dict.fromkeys(names)]
 
 
 def _user_records(config: Record, report: Report) -> tuple[str, list[tuple[str, Record]]]:
@@ -190,18 +193,20 @@ def _names(node: Node, report: Report) -> Iterator[str]:
 def _groups(node: Node, report: Report) -> Iterator[Group]:
     """Yield the groups of the top-level `groups`: names, or mappings from names to members."""
     for item in node.items if isinstance(node, yamltext.Sequence) else (node,):
-        if isinstance(item, Mapping) and isinstance(item.get("name"), Scalar):
-            report.skip(item.line, "a group", "want GROUP or GROUP: [USER, …], without `name`")
-            continue
-        if isinstance(item, Mapping):
-            found = [(entry.key, tuple(_names(entry.value, report))) for entry in item.entries]
-        else:
-            found = [(name, ()) for name in _names(item, report)]
-        for name, members in found:
+        for name, members in _names_and_members(item, report):
             if invalid := [word for word in (name, *members) if not _NAME.fullmatch(word)]:
                 report.skip(item.line, f"the group {name}", f"{invalid[0]} is not a valid name")
             else:
                 yield Group(name, members=members)
+
+
+def _names_and_members(item: Node, report: Report) -> list[tuple[str, tuple[str, ...]]]:
+    if not isinstance(item, Mapping):
+        return [(name, ()) for name in _names(item, report)]
+    if isinstance(item.get("name"), Scalar):
+        report.skip(item.line, "a group", "want GROUP or GROUP: [USER, …], without `name`")
+        return []
+    return [(entry.key, tuple(_names(entry.value, report))) for entry in item.entries]
 
 
 def _administrator(entries: Sequence[User]) -> User:
@@ -234,12 +239,7 @@ def _user(name: str, record: Record, report: Report) -> User | None:
             # this user must not log in. Either way, installing the keys would be unsafe.
             return None
         return User(name, keys=own_keys, key_urls=key_urls, keys_only=True)
-    for key, reason in _WITHOUT_EFFECT.items():
-        if key in record.values:
-            report.remark(record.line_of(key), f'"{key}" has no effect: {reason}')
-    if record.flag("ssh_redirect_user"):
-        reason = f"{name} gets no SSH keys, but no message tells a client which user to use"
-        report.remark(record.line_of("ssh_redirect_user"), reason, Level.INFO)
+    _note_unsupported(name, record, report)
     return User(
         name,
         password=passwords.user_hash(record, report),
@@ -261,6 +261,15 @@ def _user(name: str, record: Record, report: Report) -> User | None:
     )
 
 
+def _note_unsupported(name: str, record: Record, report: Report) -> None:
+    for key, reason in _WITHOUT_EFFECT.items():
+        if key in record.values:
+            report.remark(record.line_of(key), f'"{key}" has no effect: {reason}')
+    if record.flag("ssh_redirect_user"):
+        reason = f"{name} gets no SSH keys, but no message tells a client which user to use"
+        report.remark(record.line_of("ssh_redirect_user"), reason, Level.INFO)
+
+
 def _problem(name: str, record: Record, *, has_keys: bool) -> str:
     """Return why an entry cannot be carried out as it was meant, or ""."""
     for unclear in record.unclear_fields.values():
@@ -274,6 +283,10 @@ def _problem(name: str, record: Record, *, has_keys: bool) -> str:
         return '"snapuser" needs snapd, which is not installed'
     if record.flag("ssh_redirect_user") and (has_keys or name == DEFAULT_USER):
         return '"ssh_redirect_user" cannot be used for a user who has SSH keys'
+    return _value_problem(record)
+
+
+def _value_problem(record: Record) -> str:
     if problem := path_length_problem(record.text("homedir")):
         return f'"homedir": {problem}'
     if not 0 <= (record.number("uid") or 0) <= _MAX_UID:

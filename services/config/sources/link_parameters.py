@@ -97,17 +97,23 @@ def read(link: Link, parameters: Entry) -> None:
         elif (link.kind, name) in (("bond", "slaves"), ("bridge", "ports")):
             members = (item for item in parameters.words(key, str) if item != "none")
             link.members = tuple(dict.fromkeys((*link.members, *members)))
-        elif link.kind == "bond" and name in ("arp-ip-target", "arp-ip-targets"):
-            if targets := parameters.words(key, plain_address):
-                link.device_options["Bond.ARPIPTargets"] = " ".join(targets)
-        elif link.kind == "bond" and name in _ROLES:
-            link.member_options.setdefault(parameters.text(key), {})[_ROLES[name]] = "yes"
+        elif link.kind == "bond":
+            _read_bond_key(link, parameters, key, name)
         elif link.kind == "bridge" and name in _PORT:
             for port, options in _port_options(link, parameters, key, _PORT[name]):
                 link.member_options.setdefault(port, {}).update(options)
     for port in link.member_options:
         if port not in link.members:
             parameters.note(f"{parameters.path}: {port!r} is ignored: it is not a member")
+
+
+def _read_bond_key(link: Link, parameters: Entry, key: str, name: str) -> None:
+    """Read the ARP targets or a member's role. `name` is the normalized spelling of `key`."""
+    if name in ("arp-ip-target", "arp-ip-targets"):
+        if targets := parameters.words(key, plain_address):
+            link.device_options["Bond.ARPIPTargets"] = " ".join(targets)
+    elif name in _ROLES:
+        link.member_options.setdefault(parameters.text(key), {})[_ROLES[name]] = "yes"
 
 
 def _port_options(
