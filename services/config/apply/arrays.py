@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from services.config.apply.steps import Run
 from services.config.desired import Raid
@@ -34,14 +34,24 @@ def commands(
     uuids = {volume.uuid for volume in volumes.values()}
     if len(uuids) == 1 and all(_is_member(volume, array) for volume in volumes.values()):
         return []
+    if not overwrite and (refusal := _foreign_data_refusal(volumes)):
+        refusals.append(refusal)
+        return []
+    return _creation_commands(array)
+
+
+def _foreign_data_refusal(volumes: Mapping[str, Volume]) -> str:
     for device, volume in volumes.items():
-        if (volume.kind or volume.partitions) and not overwrite:
+        if volume.kind or volume.partitions:
             content = f"{volume.kind} {volume.label!r}" if volume.kind else "partitions"
-            refusals.append(
+            return (
                 f"{device} contains {content}, and not the array of the config; "
                 "set `wipe_table` for its disk to replace it"
             )
-            return []
+    return ""
+
+
+def _creation_commands(array: Raid) -> list[Run]:
     shape = ("--level", array.level, "--raid-devices", str(array.active_devices))
     spares = ("--spare-devices", str(array.spares)) if array.spares else ()
     create = ("mdadm", "--create", array.path, "--force", "--run", "--homehost", "any")

@@ -56,12 +56,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
             for entry in storage.get("filesystems", ())
             if entry.get("format") and entry not in omitted
         ),
-        directories=tuple(
-            desired.Directory(**_node(entry), overwrite=entry.get("overwrite", False))
-            for entry in sorted(
-                storage.get("directories", ()), key=lambda entry: entry["path"].count("/")
-            )
-        ),
+        directories=_directories(storage),
         files=tuple(files),
         links=tuple(_link(link) for link in storage.get("links", ())),
         units=tuple(units),
@@ -84,6 +79,16 @@ def _node(node: Object) -> dict[str, Any]:
         "user": _owner(node.get("user", {})),
         "group": _owner(node.get("group", {})),
     }
+
+
+def _directories(storage: Object) -> tuple[desired.Directory, ...]:
+    parents_first = sorted(
+        storage.get("directories", ()), key=lambda entry: entry["path"].count("/")
+    )
+    return tuple(
+        desired.Directory(**_node(entry), overwrite=entry.get("overwrite", False))
+        for entry in parents_first
+    )
 
 
 def _file(file: Object, transport: Transport) -> desired.File:

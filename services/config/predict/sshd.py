@@ -117,12 +117,17 @@ def _syntax_problem(setting: Setting) -> str:
         return f"needs one of: {', '.join(_CHOICES[keyword].split())}"
     if keyword in _NUMBERS and not is_number(setting.value):
         return "needs a number"
+    return _algorithm_problem(setting.value, _ALGORITHMS[keyword]) if keyword in _ALGORITHMS else ""
+
+
+def _algorithm_problem(value: str, supported: str) -> str:
     # A list that begins with - removes algorithms, and may name unknown ones. A list that begins
     # with + or ^ adds algorithms to the defaults.
-    if keyword in _ALGORITHMS and not setting.value.startswith("-"):
-        for name in setting.value.lstrip("+^").split(","):
-            if name and not re.fullmatch(_ALGORITHMS[keyword], name, re.VERBOSE):
-                return f"names {name}, which OpenSSH does not support"
+    if value.startswith("-"):
+        return ""
+    for name in value.lstrip("+^").split(","):
+        if name and not re.fullmatch(supported, name, re.VERBOSE):
+            return f"names {name}, which OpenSSH does not support"
     return ""
 
 
@@ -143,7 +148,6 @@ def _missing_file(setting: Setting, setup: ProvisionedMachine) -> Iterator[Notic
 
 def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
     """Report host keys that are missing, that others can read, or whose type is not allowed."""
-    machine = setup.machine
     named = config.all("hostkey")
     # Without any `HostKey`, sshd looks for its three default keys.
     paths = [word for setting in named for word in setting.words[:1]] or [
@@ -151,13 +155,7 @@ def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice
     ]
     # `_HOST_KEY` is generated at boot, so it counts as present even if it does not exist yet.
     present = [path for path in paths if path == _HOST_KEY or not setup.lacks(path)]
-    exposed = [path for path in present if (node := machine.stat(path)) and node.mode & 0o077]
-    consequence = f", so {_NO_SSH}" if len(exposed) == len(present) else ""
-    for path in exposed:
-        text = (
-            f"sshd ignores the host key {path}, which others can read{consequence}: use mode 0600"
-        )
-        yield about_file(path, text)
+    yield from _exposed_keys(present, setup)
     if not present:
         text = f"no host key exists, so {_NO_SSH}: the machine generates only {_HOST_KEY}"
         yield about_file(named[0].path, text, named[0].keyword)
@@ -165,6 +163,17 @@ def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice
     if algorithms and present == [_HOST_KEY] and not allows(algorithms, "ssh-ed25519"):
         text = f"{_NO_SSH}: {algorithms} excludes ssh-ed25519, the type of the only host key"
         yield about_file(algorithms.path, text, algorithms.keyword)
+
+
+def _exposed_keys(present: Sequence[str], setup: ProvisionedMachine) -> Iterator[Notice]:
+    machine = setup.machine
+    exposed = [path for path in present if (node := machine.stat(path)) and node.mode & 0o077]
+    consequence = f", so {_NO_SSH}" if len(exposed) == len(present) else ""
+    for path in exposed:
+        text = (
+            f"sshd ignores the host key {path}, which others can read{consequence}: use mode 0600"
+        )
+        yield about_file(path, text)
 
 
 def allows(algorithms: Setting, *names: str) -> bool:
@@ -190,10 +199,7 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
     """
     units = setup.units
     sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
-    standalone = not units.is_masked("ssh.service") and any(
-        units.is_enabled(name) or name in setup.intent.started
-        for name in ("ssh.service", "sshd.service")
-    )
+    standalone = _runs_without_socket(setup)
     listens = [value for name in sockets for value in units.values(name, "Socket", "ListenStream")]
     # A notice's second argument lists the words by which its line in the config is found.
     stopped = tuple(name for name in setup.intent.stopped if name.startswith("ssh"))
@@ -213,6 +219,14 @@ def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]
     if listens:
         yield from _ineffective_addresses(config, sockets[0], listens)
         yield from _other_ports(config, sockets[0], listens)
+
+
+def _runs_without_socket(setup: ProvisionedMachine) -> bool:
+    units = setup.units
+    return not units.is_masked("ssh.service") and any(
+        units.is_enabled(name) or name in setup.intent.started
+        for name in ("ssh.service", "sshd.service")
+    )
 
 
 def _other_ports(config: SshdConfig, socket: str, listens: Sequence[str]) -> Iterator[Notice]:
@@ -242,26 +256,28 @@ def _ineffective_addresses(
     config: SshdConfig, socket: str, listens: Sequence[str]
 ) -> Iterator[Notice]:
     """Yield each `Port` and `ListenAddress` on which the socket does not listen."""
-    ports = {value.rpartition(":")[2] for value in listens}
     for setting in (*config.all("port"), *config.all("listenaddress")):
-        if setting.key == "port":
-            effective = setting.value in ports
-        else:
-            effective = setting.value in ("0.0.0.0", "::") or any(
-                setting.value in v for v in listens
-            )
-        if not effective:
-            address = setting.value
-            # The advice needs a port, so 10.0.0.5 becomes 10.0.0.5:22, and ::1 becomes [::1]:22.
-            has_port = setting.key == "port" or re.search(r"(?:\.\d+|\]):\d+$", address)
-            if not has_port:
-                address = f"[{address}]:22" if ":" in address else f"{address}:22"
+        if not _is_effective(setting, listens):
             text = (
                 f"{setting} has no effect, because {socket} listens on {', '.join(listens)}: "
                 f"add a drop-in to {socket} with an empty ListenStream= and "
-                f"ListenStream={address}"
+                f"ListenStream={_as_listen_stream(setting)}"
             )
             yield about_file(setting.path, text, setting.keyword)
+
+
+def _is_effective(setting: Setting, listens: Sequence[str]) -> bool:
+    if setting.key == "port":
+        return any(setting.value == value.rpartition(":")[2] for value in listens)
+    return setting.value in ("0.0.0.0", "::") or any(setting.value in value for value in listens)
+
+
+def _as_listen_stream(setting: Setting) -> str:
+    """Return the value with a port: 10.0.0.5 becomes 10.0.0.5:22, and ::1 becomes [::1]:22."""
+    address = setting.value
+    if setting.key == "port" or re.search(r"(?:\.\d+|\]):\d+$", address):
+        return address
+    return f"[{address}]:22" if ":" in address else f"{address}:22"
 
 
 def _is_listening(name: str, setup: ProvisionedMachine) -> bool:

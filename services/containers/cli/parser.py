@@ -56,21 +56,23 @@ class Parser(argparse.ArgumentParser):
             action = self._option_string_actions.get(flag)
             awaits_value = bool(action and action.nargs != 0 and not equals)
             if equals and action and action.nargs == 0 and isinstance(action.const, bool):
-                try:
-                    # `const` is what the bare switch stores. `=false` stores the opposite.
-                    overrides[action.dest] = action.const == boolean(value)
-                except ValueError:
-                    self.error(f"{flag} must be true or false, not {value!r}")
+                # `const` is what the bare switch stores. `=false` stores the opposite.
+                overrides[action.dest] = action.const == self._switch_value(flag, value)
             else:
                 for_argparse.append(word)
-        takes_rest = any(action.nargs == argparse.REMAINDER for action in self._actions)
-        args = (
-            self.parse_args(for_argparse)
-            if takes_rest
-            else self.parse_intermixed_args(for_argparse)
-        )
+        args = self._run_argparse(for_argparse)
         vars(args).update(overrides)
         return args
+
+    def _switch_value(self, flag: str, value: str) -> bool:
+        try:
+            return boolean(value)
+        except ValueError:
+            self.error(f"{flag} must be true or false, not {value!r}")
+
+    def _run_argparse(self, words: list[str]) -> argparse.Namespace:
+        takes_rest = any(action.nargs == argparse.REMAINDER for action in self._actions)
+        return self.parse_args(words) if takes_rest else self.parse_intermixed_args(words)
 
 
 class _Help(argparse.RawDescriptionHelpFormatter):

@@ -135,23 +135,9 @@ class Change:
             self._old_ports = old.tcp_ports & network.listening_ports(pid)
         replaces = bool(old and self._was_up and (self.restart or self._is_outdated(old)))
         try:
-            with ExitStack() as diversion:
-                try:
-                    started = self._switch(diversion, replaces=replaces)
-                    with uninterrupted():
-                        self._save()
-                except BaseException:
-                    with uninterrupted():
-                        self._restore()
-                    raise
+            started = self._switch_or_restore(replaces=replaces)
         except (health.Unhealthy, one_off.Failed) as error:
-            if not old:
-                outcome = "was not installed"
-            elif self.check_health:
-                outcome = "keeps its previous version"
-            else:
-                outcome = "is not running"
-            error.message = f"{new.name} {outcome}: {error.message}"
+            error.message = f"{new.name} {self._outcome_of_failure()}: {error.message}"
             raise
         if cause := self._wait_ended_by:
             # The error says how to give up on the new version. It suggests `gear rollback`
@@ -159,6 +145,23 @@ class Change:
             verb = "rollback" if old and self.record.previous == old else "stop"
             raise health.left_running(new.name, cause, f"gear {verb} {new.name}", self.progress)
         return started
+
+    def _switch_or_restore(self, *, replaces: bool) -> bool:
+        with ExitStack() as diversion:
+            try:
+                started = self._switch(diversion, replaces=replaces)
+                with uninterrupted():
+                    self._save()
+            except BaseException:
+                with uninterrupted():
+                    self._restore()
+                raise
+        return started
+
+    def _outcome_of_failure(self) -> str:
+        if not self.old:
+            return "was not installed"
+        return "keeps its previous version" if self.check_health else "is not running"
 
     def _is_outdated(self, old: Container) -> bool:
         """Return whether the running container differs from what it should be."""
@@ -191,10 +194,7 @@ class Change:
         new = self.new
         required_ports = self._required_ports() if replaces else set()
         settle_s = health.SETTLE_S if replaces or self.watch else 0
-        if new.links:
-            links.prepare()
-        if new.attachments and network_support.provide():
-            systemd.reload()
+        self._prepare_network()
         if self.release:
             replaces = self._release() or replaces
         if old and replaces and self._keeps_sockets(old):
@@ -211,6 +211,12 @@ class Change:
         if listeners:
             systemd.start(*listeners)
         return self._launched or any(unit not in self._was_up for unit in listeners)
+
+    def _prepare_network(self) -> None:
+        if self.new.links:
+            links.prepare()
+        if self.new.attachments and network_support.provide():
+            systemd.reload()
 
     def _start_service(self, ports: Collection[int], settle_s: float, *, replaces: bool) -> None:
         """Start or restart the service if that is needed. Otherwise, only update its links.
@@ -345,13 +351,7 @@ class Change:
         new = self.new
         try:
             if self._reloaded or self._launched:
-                # The socket and proxy units that both versions share keep running, so that clients
-                # stay queued. The service is stopped here only if nothing ran before. Otherwise,
-                # `_run_again` restarts it.
-                kept = sockets.texts(old).items() if old and self._was_up else ()
-                new_units = sockets.texts(new).items()
-                added = [unit for unit, text in new_units if (unit, text) not in kept]
-                systemd.stop(added if self._was_up else [*added, new.service])
+                self._stop_added_units()
             if not old:
                 supervisor.remove(new.name)
         finally:
@@ -361,13 +361,27 @@ class Change:
         if old and self._launched and not self._was_up and not is_quadlet(old.name):
             supervisor.create([old.name])
         if old and self._was_up:
-            try:
-                self._run_again(old)
-            except StrakeError as error:
-                # Without `check_health`, this change was only a start or a restart of the same
-                # version. Its own error already says that the container is not running.
-                if self.check_health:
-                    self.progress(f"warning: {old.name} also fails as it was: {error.message}")
+            self._try_to_run_again(old)
+
+    def _stop_added_units(self) -> None:
+        old = self.old
+        new = self.new
+        # The socket and proxy units that both versions share keep running, so that clients stay
+        # queued. The service is stopped here only if nothing ran before. Otherwise, `_run_again`
+        # restarts it.
+        kept = sockets.texts(old).items() if old and self._was_up else ()
+        new_units = sockets.texts(new).items()
+        added = [unit for unit, text in new_units if (unit, text) not in kept]
+        systemd.stop(added if self._was_up else [*added, new.service])
+
+    def _try_to_run_again(self, old: Container) -> None:
+        try:
+            self._run_again(old)
+        except StrakeError as error:
+            # Without `check_health`, this change was only a start or a restart of the same version.
+            # Its own error already says that the container is not running.
+            if self.check_health:
+                self.progress(f"warning: {old.name} also fails as it was: {error.message}")
 
     def _run_again(self, old: Container) -> None:
         if self._launched:

@@ -37,18 +37,25 @@ def apply_decision(state: GroupState, change: Change, decision: Decision, report
             return
         _grant(state, change, decision, decision.package.version)
         if decision.staged and not wait:
-            # Strake's agent repeats its reason in every check. Other clients report a deferral only
-            # once, as an event, so for them the state has to last.
-            is_still_deferred = machine.state is State.DEFERRED and not report.is_from_agent
-            defers_reboot = report.wait_reason or is_still_deferred
-            change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
-            if defers_reboot:
-                wait = Wait(Reason.MACHINE, report.wait_reason or machine.reason_text)
+            wait = _enter_installed_or_deferred(change, report) or wait
     elif wait:
         change.enter(_waiting_state(state, machine, wait, staged=decision.staged))
     if wait and wait.reason not in (machine.reason, Reason.UP_TO_DATE):
         change.log(Event(EventKind.WAITING, detail=wait.text))
     change.explain(wait)
+
+
+def _enter_installed_or_deferred(change: Change, report: Report) -> Wait | None:
+    """Note that a machine may reboot. Return its reason to wait, if it puts that off."""
+    machine = change.machine
+    # Strake's agent repeats its reason in every check. Other clients report a deferral only
+    # once, as an event, so for them the state has to last.
+    is_still_deferred = machine.state is State.DEFERRED and not report.is_from_agent
+    defers_reboot = report.wait_reason or is_still_deferred
+    change.enter(State.DEFERRED if defers_reboot else State.INSTALLED)
+    if defers_reboot:
+        return Wait(Reason.MACHINE, report.wait_reason or machine.reason_text)
+    return None
 
 
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
@@ -74,14 +81,19 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
         change.log(Event(EventKind.GRANTED, target=version))
         change.enter(State.GRANTED)
     if decision.wait is None:
-        was_kept_from_reboot = not machine.cleared or machine.state not in BUSY
-        if is_renewal and was_kept_from_reboot:
-            change.log(Event(EventKind.REBOOT_ALLOWED, target=version))
-        if not machine.cleared:
-            state.usage.reboots += 1
-        machine.cleared = True
+        _allow_reboot(state, change, version, is_renewal=is_renewal)
     elif decision.staged:
         change.enter(State.HELD)
+
+
+def _allow_reboot(state: GroupState, change: Change, version: str, *, is_renewal: bool) -> None:
+    machine = change.machine
+    was_kept_from_reboot = not machine.cleared or machine.state not in BUSY
+    if is_renewal and was_kept_from_reboot:
+        change.log(Event(EventKind.REBOOT_ALLOWED, target=version))
+    if not machine.cleared:
+        state.usage.reboots += 1
+    machine.cleared = True
 
 
 def _join_rollout(state: GroupState, change: Change, goal: str, version: str) -> None:
