@@ -1,4 +1,8 @@
-"""Render statements as CSAF 2.0 with its VEX profile, and the files that lead to the documents."""
+"""Render statements as CSAF 2.0 with its VEX profile, and the files that lead to the documents.
+
+CSAF is OASIS's JSON format for security advisories. A VEX document says which products each
+vulnerability affects, and a ROLIE feed lists the documents.
+"""
 
 import datetime
 import re
@@ -97,7 +101,6 @@ def _vulnerability(
     status: dict[str, list[str]] = {}
     flags = []
     threats = []
-    remediations = []
     details = {}
     for statement in statements:
         products = [product_ids[product.purl] for product in statement.products]
@@ -111,10 +114,6 @@ def _vulnerability(
                 threats.append({"category": "impact", "details": reason, **scope})
         elif reason:
             details[reason] = {"category": "details", "text": reason}
-        if statement.verdict is Verdict.AFFECTED:
-            category = "vendor_fix" if statement.fixed_in else "none_available"
-            action = markdown.escape(statement.action)
-            remediations.append({"category": category, "details": action, **scope})
     summary = markdown.escape(statements[0].summary) or "The feeds have no description."
     system = "Debian Security Tracker" if name.startswith("TEMP-") else "OSV"
     other_id = [{"system_name": system, "text": name}]
@@ -124,9 +123,21 @@ def _vulnerability(
         "product_status": status,
         "flags": flags,
         "threats": threats,
-        "remediations": remediations,
+        "remediations": [
+            _remediation(statement, product_ids)
+            for statement in statements
+            if statement.verdict is Verdict.AFFECTED
+        ],
     }
     return {key: value for key, value in fields.items() if value}
+
+
+def _remediation(statement: Statement, product_ids: Mapping[str, str]) -> dict[str, object]:
+    return {
+        "category": "vendor_fix" if statement.fixed_in else "none_available",
+        "details": markdown.escape(statement.action),
+        "product_ids": [product_ids[product.purl] for product in statement.products],
+    }
 
 
 def feed(

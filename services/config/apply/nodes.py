@@ -75,25 +75,30 @@ def steps(desired: DesiredState, machine: MachineView, refusals: list[str]) -> I
     desired = _without_selinux_files(desired)
     for directory in desired.directories:
         yield from _directory(directory, machine, refusals)
-    files = {file.path: file for file in pending_files(desired, machine)}
     variables: dict[str, list[EnvFile]] = {}
     for item in desired.env_files:
         variables.setdefault(item.path, []).append(item)
+    for file in _files_to_write(desired, machine).values():
+        if is_on_new_mount(file.path, desired):
+            yield _unmounted_file(file)
+        else:
+            in_file = variables.get(file.path, ())
+            yield from _file(file, in_file, desired.instance, machine, refusals)
+    for link in desired.links:
+        yield from _link(link, machine, refusals)
+
+
+def _files_to_write(desired: DesiredState, machine: MachineView) -> dict[str, File]:
+    """Return the pending files, and those in which the config only sets variables, by path."""
+    files = {file.path: file for file in pending_files(desired, machine)}
+    for item in desired.env_files:
         if item.path not in files:
             source = next((path for path in (item.path, item.base) if _is_file(machine, path)), "")
             files[item.path] = File(item.path, machine.content(source) if source else b"")
         if item.secret:
             file = files[item.path]
             files[item.path] = replace(file, mode=(file.mode or 0o600) & 0o700)
-    for file in files.values():
-        if is_on_new_mount(file.path, desired):
-            yield _unmounted_file(file)
-        else:
-            yield from _file(
-                file, variables.get(file.path, ()), desired.instance, machine, refusals
-            )
-    for link in desired.links:
-        yield from _link(link, machine, refusals)
+    return files
 
 
 def _without_selinux_files(desired: DesiredState) -> DesiredState:
@@ -194,13 +199,7 @@ def _file(
     if present is None and item.keep_existing:
         refusals.append(f"{item.path} is not a regular file, so its content cannot be kept")
         return
-    fragments = [_bytes(part) for part in item.append]
-    if item.keep_existing and item.once:
-        fragments = _missing(fragments, present or b"", again=bool(machine.node(_marker(item))))
-    start = (present or b"") if item.keep_existing else _bytes(item.content)
-    content = start + b"".join(fragments)
-    for env_file in variables:
-        content = _with_variables(content, env_file)
+    content = _new_content(item, present or b"", variables, machine)
     is_for_root = item.path in _SETTINGS_FOR_ROOT and item.mode in (None, 0o644) and not item.group
     if is_for_root and has_secret(content.decode(errors="replace")):
         item = replace(item, mode=0o600)
@@ -216,6 +215,19 @@ def _file(
         yield Write(
             item.path, content, item.mode, owner, own_parents=item.own_parents, marker=marker
         )
+
+
+def _new_content(
+    item: File, present: bytes, variables: Sequence[EnvFile], machine: MachineView
+) -> bytes:
+    fragments = [_bytes(part) for part in item.append]
+    if item.keep_existing and item.once:
+        fragments = _missing(fragments, present, again=bool(machine.node(_marker(item))))
+    start = present if item.keep_existing else _bytes(item.content)
+    content = start + b"".join(fragments)
+    for env_file in variables:
+        content = _with_variables(content, env_file)
+    return content
 
 
 def _may_replace(item: File | Link, machine: MachineView) -> bool:

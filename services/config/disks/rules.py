@@ -60,6 +60,9 @@ class Layout:
             return "is read-only"
         if device.size < _MIN_BYTES:
             return f"is smaller than {mebibytes(_MIN_BYTES)}"
+        return self._why_in_use(device)
+
+    def _why_in_use(self, device: Device) -> str:
         # A volume that an earlier `format` made is no obstacle, because `format` closes it.
         own_volumes = {
             volume_name(part.uuid) for part in device.walk() if part.content == devices.LUKS

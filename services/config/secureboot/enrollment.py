@@ -1,7 +1,8 @@
 """Makes the firmware trust the brand's key. The firmware does so itself, during the next boot.
 
 In setup mode, systemd-boot enrolls the key lists. Otherwise the key becomes a machine owner key
-(MOK), which the owner confirms in the shim's MokManager.
+(MOK), which the owner confirms in the shim's MokManager. The *shim* is a first-stage boot loader
+that Microsoft has signed, and `db` is the firmware's list of trusted keys.
 """
 
 from __future__ import annotations
@@ -59,24 +60,7 @@ def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool =
     certificate = certificate or new.certificate
     had_shim = bool(esp.shim)
     lists = boot_files.WITH_MICROSOFT if with_microsoft else boot_files.WITHOUT_MICROSOFT
-    shim = esp.shim or new.shim
-    method: Method | None = None
-    if state == "setup":
-        db = signature_lists.parse_signed(new.key_lists[boot_files.key_list(lists, "db")])
-        method = "key lists"
-        with_shim = had_shim and signed.is_listed(io.BytesIO(shim), db)
-    elif any(signed.vouches(entry, certificate) for entry in host.firmware.db.certificates):
-        with_shim = had_shim and host.accepts(shim, by_shim=False)
-    elif host.accepts(shim, by_shim=False):
-        method = None if host.firmware.where(certificate) else "mok"
-        with_shim = True
-    else:
-        raise ConfigError(
-            "the firmware trusts neither this key nor the shim",
-            "in the firmware's setup, allow Microsoft's third-party UEFI CA, or add"
-            f" {boot_files.CERTIFICATE} on the ESP to db, or enter setup mode",
-            command=FIRMWARE_SETUP,
-        )
+    method, with_shim = _choose_method(host, certificate, lists)
     files = new.keys if certificate == new.certificate else {}
     if with_shim != had_shim:
         if with_shim and (obstacle := updates.shim_obstacle(host, new.loader)):
@@ -88,6 +72,25 @@ def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool =
         programs = new.programs(esp.places, with_shim=with_shim)
         files |= {path: data for path, data in programs.items() if data == new.loader}
     return Plan(method, certificate, lists, files, changes_chain=with_shim != had_shim)
+
+
+def _choose_method(host: Host, certificate: bytes, lists: str) -> tuple[Method | None, bool]:
+    """Return the method, and whether the machine boots through the shim afterwards."""
+    had_shim = bool(host.esp.shim)
+    shim = host.esp.shim or host.files.shim
+    if host.firmware.state == "setup":
+        db = signature_lists.parse_signed(host.files.key_lists[boot_files.key_list(lists, "db")])
+        return "key lists", had_shim and signed.is_listed(io.BytesIO(shim), db)
+    if any(signed.vouches(entry, certificate) for entry in host.firmware.db.certificates):
+        return None, had_shim and host.accepts(shim, by_shim=False)
+    if host.accepts(shim, by_shim=False):
+        return (None if host.firmware.where(certificate) else "mok"), True
+    raise ConfigError(
+        "the firmware trusts neither this key nor the shim",
+        "in the firmware's setup, allow Microsoft's third-party UEFI CA, or add"
+        f" {boot_files.CERTIFICATE} on the ESP to db, or enter setup mode",
+        command=FIRMWARE_SETUP,
+    )
 
 
 def is_measured(host: Host, chosen: Plan) -> bool:

@@ -161,14 +161,16 @@ class Record:
         links = dict(current.links)
         for name in services:
             instances = [instance.id for instance in current.description.instances_of(name)]
-            if old := previous.description.components.get(name):
-                needs = tuple(other for other in old.depends_on if other in components)
-                components[name] = replace(old, depends_on=needs, count=components[name].count)
-                old_instances = previous.description.instances_of(name)
-                for instance_id in instances:
-                    if old_instances:
-                        image_ids[instance_id] = previous.image_ids[old_instances[0].id]
-                    links[instance_id] = previous.links.get(instance_id, ())
+            old = previous.description.components.get(name)
+            if not old:
+                continue
+            needs = tuple(other for other in old.depends_on if other in components)
+            components[name] = replace(old, depends_on=needs, count=components[name].count)
+            old_instances = previous.description.instances_of(name)
+            for instance_id in instances:
+                if old_instances:
+                    image_ids[instance_id] = previous.image_ids[old_instances[0].id]
+                links[instance_id] = previous.links.get(instance_id, ())
         target = Revision(
             replace(current.description, components=components), current.machines, image_ids, links
         )
@@ -298,13 +300,7 @@ def find_name(
     """
     if wanted.name:
         return wanted.name
-    components = component_names(wanted)
-    newest_copies = {copy.name: copy for copy in sorted(stored, key=lambda record: record.serial)}
-    related = {
-        record.name: newest_copies[record.name]
-        for record in stored
-        if components & _stored_components(record)
-    }
+    related = _sharing_components(wanted, stored)
     # Several deployments may share a component with the file. The first choice is one that is named
     # after the file, such as app or app.2 for app.json. The second is one that still has
     # containers, and the third is one that has left data. Among equals, the lowest name wins.
@@ -318,6 +314,21 @@ def find_name(
             is_unambiguous = bool(named_alike) or len(living) == 1
             check_same(wanted, related[name], origin, is_only=is_unambiguous)
         return name
+    return _free_name(file_name, stored)
+
+
+def _sharing_components(wanted: Description, stored: Sequence[Record]) -> dict[str, Record]:
+    """Return the newest record of each deployment that has a component of `wanted`, by name."""
+    components = component_names(wanted)
+    newest_copies = {copy.name: copy for copy in sorted(stored, key=lambda record: record.serial)}
+    return {
+        record.name: newest_copies[record.name]
+        for record in stored
+        if components & _stored_components(record)
+    }
+
+
+def _free_name(file_name: str, stored: Sequence[Record]) -> str:
     taken = {record.name for record in stored}
     numbered = (file_name if number == 1 else f"{file_name}.{number}" for number in count(1))
     return next(name for name in numbered if name not in taken)

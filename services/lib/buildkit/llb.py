@@ -16,7 +16,7 @@ import json
 import os
 import posixpath
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
@@ -290,13 +290,7 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
     assert result
     # LLB ends with an empty operation that names the result. Each operation refers to its inputs by
     # digest, so those are serialised first.
-    todo = [_Node(pb.Op(), "", (result,))]
-    while todo:
-        node = todo[-1]
-        if missing := [needed for needed in node.inputs if needed not in digests]:
-            todo += missing
-            continue
-        todo.pop()
+    for node in _inputs_first(_Node(pb.Op(), "", (result,))):
         op = pb.Op(inputs=[pb.Input(digest=digests[needed]) for needed in node.inputs])
         op.MergeFrom(node.op)
         if op.HasField("exec") and host_network and op.exec.network == pb.Exec.DEFAULT:
@@ -314,6 +308,18 @@ def marshal(state: State, platform: str, *, host_network: bool = False) -> Marsh
         definition.metadata[digest].description["llb.customname"] = node.name
         definition.metadata[digest].ignore_cache |= node.no_cache
     return Marshalled(definition, directories, uses_host)
+
+
+def _inputs_first(last: _Node) -> Iterator[_Node]:
+    """Yield the nodes of a graph, each after those that it reads. A shared node may repeat."""
+    done: set[_Node] = set()
+    todo = [last]
+    while todo:
+        if missing := [needed for needed in todo[-1].inputs if needed not in done]:
+            todo += missing
+        else:
+            done.add(todo[-1])
+            yield todo.pop()
 
 
 def _source(identifier: str, attrs: Mapping[str, str]) -> State:

@@ -78,6 +78,26 @@ class Address:
 
 def parse(url: str) -> Address:
     """Parse a URL. Raises InvalidError, which never quotes it."""
+    match, query = _split(url)
+    hosts = match["hosts"]
+    database = match["name"] or ""
+    name = f"postgresql://{hosts or query.get('host', '')}/{database or query.get('dbname', '')}"
+    _refuse_unsupported(query)
+    if "hostaddr" in query:
+        hosts = _by_address(hosts, query)
+    # After a failover, the primary's name can lead to a standby for a moment.
+    query.setdefault("target_session_attrs", os.environ.get("PGTARGETSESSIONATTRS", "read-write"))
+    query.setdefault("application_name", query.pop("fallback_application_name", APPLICATION_NAME))
+    timeout = _number(query, "connect_timeout", 10)
+    options = _socket_options(query)
+    tls = _system_cas(query) if query.get("sslrootcert") == "system" else None
+    login = "" if match["login"] is None else f"{match['login'].replace('@', '%40')}@"
+    rebuilt = f"postgresql://{login}{hosts}/{database}?{urlencode(query, quote_via=quote)}"
+    return Address(unquote(name), rebuilt.replace("#", "%23"), timeout, tuple(options), tls)
+
+
+def _split(url: str) -> tuple[re.Match[str], dict[str, str]]:
+    """Return a URL's parts and its parameters. Raises InvalidError."""
     if not url.startswith(("postgresql://", "postgres://", "postgresql+asyncpg://")):
         raise InvalidError(
             "the database URL must start with postgresql://",
@@ -95,25 +115,7 @@ def parse(url: str) -> Address:
             "the database URL is not of the form postgresql://USER@HOST:PORT/NAME?KEY=VALUE",
             "percent-encode the special characters of a password, or put it into $PGPASSWORD",
         )
-    query = {key: unquote(value) for key, _, value in pairs}
-    hosts = match["hosts"]
-    database = match["name"] or ""
-    name = f"postgresql://{hosts or query.get('host', '')}/{database or query.get('dbname', '')}"
-    _refuse_unsupported(query)
-    if "hostaddr" in query:
-        hosts = _by_address(hosts, query)
-    # After a failover, the primary's name can lead to a standby for a moment.
-    query.setdefault("target_session_attrs", os.environ.get("PGTARGETSESSIONATTRS", "read-write"))
-    query.setdefault("application_name", query.pop("fallback_application_name", APPLICATION_NAME))
-    timeout = _number(query, "connect_timeout", 10)
-    options = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, _number(query, "keepalives", 1))]
-    for key, option in _KEEPALIVES.items():
-        if value := _number(query, key, 0):
-            options.append((socket.IPPROTO_TCP, option, value))
-    tls = _system_cas(query) if query.get("sslrootcert") == "system" else None
-    login = "" if match["login"] is None else f"{match['login'].replace('@', '%40')}@"
-    rebuilt = f"postgresql://{login}{hosts}/{database}?{urlencode(query, quote_via=quote)}"
-    return Address(unquote(name), rebuilt.replace("#", "%23"), timeout, tuple(options), tls)
+    return match, {key: unquote(value) for key, _, value in pairs}
 
 
 def _refuse_unsupported(query: dict[str, str]) -> None:
@@ -126,6 +128,15 @@ def _refuse_unsupported(query: dict[str, str]) -> None:
             )
         if _UNSUPPORTED.fullmatch(key):
             raise InvalidError(f"the database URL's parameter {key} is not supported", "remove it")
+
+
+def _socket_options(query: dict[str, str]) -> list[tuple[int, int, int]]:
+    """Remove the keepalive parameters from `query`, and return arguments for `setsockopt`."""
+    options = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, _number(query, "keepalives", 1))]
+    for key, option in _KEEPALIVES.items():
+        if value := _number(query, key, 0):
+            options.append((socket.IPPROTO_TCP, option, value))
+    return options
 
 
 def _number(query: dict[str, str], key: str, default: int) -> int:
