@@ -45,7 +45,8 @@ DAMAGED = "damaged results"
 WITHDRAWAL = "withdrawal"
 """The name of the finding that the release has been withdrawn from another channel."""
 _ABSENT, _STOPPED = "is not there", "was paused or superseded there"
-"""Why a release lacks its days. `_refusal` finds these in the finding's text to choose a hint."""
+"""Why a release lacks its days. `_days_refusal` chooses a hint by these parts of the finding."""
+_URGENT = "an urgent fix can go out with --waive NAME --why REASON; otherwise,"
 
 
 def require_unpublished(state: PublishedState, name: str, offer: Offer) -> None:
@@ -226,11 +227,8 @@ def qualification(
     for check in gate.checks:
         in_checkout = proposed.check(check.name) if proposed else None
         finding = judge_check(check, facts.results or {}, previous_manifest, now)
-        if (
-            in_checkout
-            and not in_checkout.is_same_check(check)
-            and finding.status is not Status.FAILED
-        ):
+        is_redefined = in_checkout and not in_checkout.is_same_check(check)
+        if is_redefined and finding.status is not Status.FAILED:
             detail = "its command has changed: this checkout's is not the published one"
             finding = Finding(check.name, Status.MISSING, detail)
         elif in_checkout and facts.results is None:
@@ -335,26 +333,28 @@ def _refusal(
     lines = [f"{finding.name}: {finding.describe()}" for finding in blocking]
     lines += [f"not counted: {text}" for text in facts.ignored]
     message = "\n  ".join([f"{version} is not qualified for {name}:", *lines])
-    urgent = "an urgent fix can go out with --waive NAME --why REASON; otherwise,"
     if facts.results is None:
-        hint = f"{urgent} update this checkout, which does not have the published checks"
+        hint = f"{_URGENT} update this checkout, which does not have the published checks"
         return NotQualifiedError(message, hint, command="./strake rules")
     if any(finding.status is Status.FAILED for finding in checks):
-        return NotQualifiedError(message, f"{urgent} run", command=f"{qualify} --retry")
+        return NotQualifiedError(message, f"{_URGENT} run", command=f"{qualify} --retry")
     if checks:
-        return NotQualifiedError(message, f"{urgent} run", command=qualify)
+        return NotQualifiedError(message, f"{_URGENT} run", command=qualify)
     if REBUILDERS in names:
-        hint = f"{urgent} the holder of a key with the role rebuilders runs"
+        hint = f"{_URGENT} the holder of a key with the role rebuilders runs"
         return NotQualifiedError(message, hint, command=f"./strake reproduce {version} --key URI")
     # All other kinds of findings were handled above, so only the days are missing.
-    days = blocking[-1].detail
-    before = previous_channel(name)
+    return _days_refusal(message, blocking[-1].detail, previous_channel(name))
+
+
+def _days_refusal(message: str, days: str, before: str) -> NotQualifiedError:
+    """Return the error for a release that lacks time in `before`. `days` is the finding's text."""
     if _ABSENT in days:
-        return NotQualifiedError(message, f"{urgent} promote it to {before} first")
+        return NotQualifiedError(message, f"{_URGENT} promote it to {before} first")
     if _STOPPED in days:
         hint = (
-            f"{urgent} waiting does not help: resume it in {before} if it is paused, or promote "
+            f"{_URGENT} waiting does not help: resume it in {before} if it is paused, or promote "
             "the release that has replaced it there; see"
         )
         return NotQualifiedError(message, hint, command="./strake channels")
-    return NotQualifiedError(message, f"{urgent} wait while it is offered")
+    return NotQualifiedError(message, f"{_URGENT} wait while it is offered")

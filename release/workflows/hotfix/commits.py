@@ -55,12 +55,7 @@ def missing(tree: WorkTree, old: str, new: str, brand: str) -> list[Change]:
     def is_in_new(change: Change) -> bool:
         has_same_diff = patches.get(change.id) in new_patch_ids
         has_same_date_and_subject = (change.authored, change.subject) in new_dates_and_subjects
-        # A message may abbreviate a commit ID, so IDs are compared as prefixes.
-        is_cherry_picked = any(
-            old_id.startswith(new_id) or new_id.startswith(old_id)
-            for old_id in _names(change)
-            for new_id in new_names
-        )
+        is_cherry_picked = _is_named(change, new_names)
         has_same_files = not differing_paths.intersection(_relevant(change.paths, brand))
         return has_same_diff or has_same_date_and_subject or is_cherry_picked or has_same_files
 
@@ -70,6 +65,13 @@ def missing(tree: WorkTree, old: str, new: str, brand: str) -> list[Change]:
 def _names(change: Change) -> list[str]:
     """Return a commit's ID, and the IDs that its message says it was cherry-picked from."""
     return [change.id, *_PICKED.findall(change.message)]
+
+
+def _is_named(change: Change, ids: set[str]) -> bool:
+    # A message may abbreviate a commit ID, so IDs are compared as prefixes.
+    return any(
+        own.startswith(other) or other.startswith(own) for own in _names(change) for other in ids
+    )
 
 
 def _in_effect(newest_first: Sequence[Change]) -> list[Change]:

@@ -151,19 +151,7 @@ async def _commit(
         changed = [
             stored for stored in edited if stored is not snapshot.histories.get(stored.group)
         ]
-        digests_before = _digests(snapshot.histories.values())
-        new_histories = snapshot.histories | {stored.group: stored for stored in changed}
-        digests_after = _digests(new_histories.values())
-        puts = [(keys.GROUPS + stored.group, history.encode(stored)) for stored in changed]
-        guards = (
-            # Every edit writes this key, so two concurrent edits cannot both commit. Otherwise one
-            # could delete an unused text while the other adds a revision that names that text.
-            Guard(keys.EDITED, revision=marker.revision if marker else 0),
-            *snapshot.unchanged(*(key for key, _ in puts)),
-        )
-        puts += [(keys.TEXTS + digest, texts[digest]) for digest in digests_after - digests_before]
-        deletes = tuple(keys.TEXTS + digest for digest in digests_before - digests_after)
-        change = Change(guards, (*puts, (keys.EDITED, b"")), deletes)
+        change = _transaction(snapshot, changed, texts, marker.revision if marker else 0)
         if not changed or (await store.commit([change]))[0]:
             return [
                 Edit(
@@ -175,6 +163,25 @@ async def _commit(
                 for stored in edited
             ]
     raise StoreError("too many concurrent changes of configs", "try again")
+
+
+def _transaction(
+    snapshot: Snapshot, changed: Sequence[History], texts: Mapping[str, bytes], edited_at: int
+) -> Change:
+    """Return what stores the changed histories. `edited_at` is the revision of `keys.EDITED`."""
+    digests_before = _digests(snapshot.histories.values())
+    new_histories = snapshot.histories | {stored.group: stored for stored in changed}
+    digests_after = _digests(new_histories.values())
+    puts = [(keys.GROUPS + stored.group, history.encode(stored)) for stored in changed]
+    guards = (
+        # Every edit writes this key, so two concurrent edits cannot both commit. Otherwise one
+        # could delete an unused text while the other adds a revision that names that text.
+        Guard(keys.EDITED, revision=edited_at),
+        *snapshot.unchanged(*(key for key, _ in puts)),
+    )
+    puts += [(keys.TEXTS + digest, texts[digest]) for digest in digests_after - digests_before]
+    deletes = tuple(keys.TEXTS + digest for digest in digests_before - digests_after)
+    return Change(guards, (*puts, (keys.EDITED, b"")), deletes)
 
 
 async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:

@@ -137,11 +137,8 @@ class Steps:
                 self._check()
             chunk = pipe.read(1 << 16) if poll.poll(0 if exited else 200) else None
             if chunk:
-                *lines, partial = (partial + chunk).split(b"\n")
-                if len(partial) > _MAX_LINE_BYTES:
-                    lines = [*lines, partial]
-                    partial = b""
-                yield from (line.decode(errors="replace").rstrip("\r") for line in lines)
+                lines, partial = _split_lines(partial + chunk)
+                yield from lines
             elif exited:
                 if partial:
                     yield partial.decode(errors="replace")
@@ -150,6 +147,15 @@ class Steps:
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(0.2)
         raise self._timed_out(what)
+
+
+def _split_lines(data: bytes) -> tuple[list[str], bytes]:
+    """Return the complete lines and the rest. A rest that is too long counts as a line."""
+    *lines, rest = data.split(b"\n")
+    if len(rest) > _MAX_LINE_BYTES:
+        lines.append(rest)
+        rest = b""
+    return [line.decode(errors="replace").rstrip("\r") for line in lines], rest
 
 
 def _cause(last_lines: Sequence[str], status: int) -> str:

@@ -132,6 +132,10 @@ class _Draining:
                 stops_first = job in move.stopping_first
                 if sibling := moves.awaited_sibling(self._cluster, job, until_up=stops_first):
                     return f"it waits until {sibling.unit.name} is up"
+        return self._running_job(move)
+
+    def _running_job(self, move: Move) -> str:
+        """Return the reason to wait for a job that the move could cut short, or ""."""
         # A current agent lets a running job finish before it stops it, but older agents may cut it
         # short, so the drain waits for such jobs itself. An agent of base 2027-01-04 spares only a
         # timer's job. An earlier one, which reports no `last_run` of timers, spares none.

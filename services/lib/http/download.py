@@ -109,24 +109,24 @@ class _Download:
             except NoRangesError:
                 if self._end is not None:
                     raise
-                if not self._ranges_work:
-                    raise HttpError(
-                        self._progress.url,
-                        "the server sends only parts of the file",
-                        "use another mirror, or bypass the cache before it",
-                    ) from None
-                self._ranges_work = False
+                self._give_up_ranges()
             except HttpError as error:
                 if not self._prepare_retry(error, advanced=self._offset > before):
                     raise
 
+    def _give_up_ranges(self) -> None:
+        if not self._ranges_work:
+            raise HttpError(
+                self._progress.url,
+                "the server sends only parts of the file",
+                "use another mirror, or bypass the cache before it",
+            ) from None
+        self._ranges_work = False
+
     def _request(self) -> Generator[bytes, None, bool]:
         """Make one request, yield its new bytes, and return whether the download is complete."""
         url = self._progress.url
-        headers = dict(_NO_CACHE if self._bypass_caches else {})
-        if self._end is not None or (self._offset and self._ranges_work):
-            last = "" if self._end is None else self._end - 1
-            headers["Range"] = f"bytes={self._offset}-{last}"
+        headers = self._headers()
         unsupported = NoRangesError(url, "the server does not support range requests")
         try:
             with self._server.open(self._url, headers=headers, progress=self._progress) as response:
@@ -143,11 +143,24 @@ class _Download:
             if "Range" in headers and error.status in _RANGE_REFUSALS:
                 raise unsupported from error
             raise
+        return self._is_complete(span)
+
+    def _headers(self) -> dict[str, str]:
+        headers = dict(_NO_CACHE if self._bypass_caches else {})
+        if self._end is not None or (self._offset and self._ranges_work):
+            last = "" if self._end is None else self._end - 1
+            headers["Range"] = f"bytes={self._offset}-{last}"
+        return headers
+
+    def _is_complete(self, span: body.ByteRange) -> bool:
+        """Return whether a response was the last. Raises HttpError if it has ended early."""
         known_ends = [end for end in (self._end, span.total) if end is not None]
         if span.end is None or not known_ends or self._offset >= min(known_ends):
             return True
         if self._offset != span.end:
-            raise HttpError(url, "the response ended early", "try again", transient=True)
+            raise HttpError(
+                self._progress.url, "the response ended early", "try again", transient=True
+            )
         return False
 
     def _is_usable(self, span: body.ByteRange, is_whole: bool) -> bool:

@@ -1,5 +1,8 @@
 """The assignment of watchers to feeds.
 
+A *watcher* is a client's watch on the proxy. A *feed* is a watch on the cluster, which serves any
+number of watchers of one key range.
+
 A range normally has one feed. A watcher that needs older events gets a further feed, so that it
 does not delay the others. Once that feed has caught up, the feeds are merged.
 """
@@ -147,22 +150,25 @@ class Hub:
         self._timer = None
         unsettled, self._unsettled = self._unsettled, set()
         for keys in unsettled & self._feeds.keys():
-            feeds = self._feeds[keys]
-            for feed in feeds:
-                if feed.stream is None:
-                    self._connect(feed)
-                elif feed.watch_id is not None:
-                    if feed.quiet:  # it has no more history to deliver, or so it seems
-                        feed.lagging = False
-                    feed.quiet = True
-            caught_up = [f for f in feeds if f.watch_id is not None and not f.lagging]
-            if caught_up:
-                self._merge(caught_up)
-            if len(feeds) > 1 or not caught_up:
-                self._look_again(keys)
+            self._settle(keys)
         self._progress.repeat()
         if self._progress:
             self._start_timer()
+
+    def _settle(self, keys: KeyRange) -> None:
+        feeds = self._feeds[keys]
+        for feed in feeds:
+            if feed.stream is None:
+                self._connect(feed)
+            elif feed.watch_id is not None:
+                if feed.quiet:  # it has no more history to deliver, or so it seems
+                    feed.lagging = False
+                feed.quiet = True
+        caught_up = [f for f in feeds if f.watch_id is not None and not f.lagging]
+        if caught_up:
+            self._merge(caught_up)
+        if len(feeds) > 1 or not caught_up:
+            self._look_again(keys)
 
     # --- responses from the member
 
