@@ -68,6 +68,21 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
     stopped it. Only the journal tells who did, and reading it needs root, so such units are judged
     separately, by `enabled_units.failed_stops`.
     """
+    failed, suspects = _failed_and_suspects(manager, settled)
+    manager.load((*failed, *suspects))
+    stopping = failed_while_stopping(manager)
+    for name in failed:
+        if name not in stopping:
+            yield failure(name, manager)
+    for name in suspects:
+        if is_looping(manager[name], time.monotonic()):
+            yield _crash_loop(name, manager)
+
+
+def _failed_and_suspects(
+    manager: ServiceManager, settled: Container[str]
+) -> tuple[list[str], list[str]]:
+    """Return the failed units, and the services that may be in a crash loop."""
     failed = []
     suspects = []
     for name, unit in manager.listed.items():
@@ -79,17 +94,7 @@ def failing(manager: ServiceManager, settled: Container[str] = ()) -> Iterator[P
             failed.append(name)
         elif is_suspect and name.endswith(".service") and not name.startswith(_PER_CLIENT):
             suspects.append(name)
-    manager.load((*failed, *suspects))
-    stopping = failed_while_stopping(manager)
-    for name in failed:
-        if name not in stopping:
-            yield failure(name, manager)
-    for name in suspects:
-        if is_looping(manager[name], time.monotonic()):
-            what = f"keeps failing: it was restarted {manager[name]['NRestarts']} times"
-            what += _missing_environment(manager[name])
-            command = f"journalctl {'--user ' if manager.user else ''}-e -u {quoted(name)}"
-            yield unit_problem("unit-restarting", name, what, f"see why: {command}", manager.user)
+    return failed, suspects
 
 
 def failed_while_stopping(manager: ServiceManager) -> list[str]:
@@ -134,6 +139,13 @@ def failure(unit: str, manager: ServiceManager) -> Problem:
     return unit_problem(
         FAILED_UNIT, unit, what, f"see why: {manager.command('status', unit)}", user
     )
+
+
+def _crash_loop(name: str, manager: ServiceManager) -> Problem:
+    what = f"keeps failing: it was restarted {manager[name]['NRestarts']} times"
+    what += _missing_environment(manager[name])
+    command = f"journalctl {'--user ' if manager.user else ''}-e -u {quoted(name)}"
+    return unit_problem("unit-restarting", name, what, f"see why: {command}", manager.user)
 
 
 def _missing_environment(values: Mapping[str, str]) -> str:

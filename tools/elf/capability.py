@@ -70,21 +70,26 @@ def encode_capabilities(text: str) -> bytes:
         names, *actions = re.split(r"(?=[=+-])", clause)
         bits = _bits(names)
         for action in actions:
-            operator = action[0]
-            flags = action[1:]
-            for flag in sets:
-                if operator == "=":
-                    sets[flag] &= ~bits
-                if flag not in flags:
-                    continue
-                if operator == "-":
-                    sets[flag] &= ~bits
-                else:
-                    sets[flag] |= bits
+            _apply(action, bits, sets)
     magic = _REVISION_2 | (_EFFECTIVE if sets["e"] else 0)
     low_pair = (sets["p"] & 0xFFFFFFFF, sets["i"] & 0xFFFFFFFF)
     high_pair = (sets["p"] >> 32, sets["i"] >> 32)
     return struct.pack("<5I", magic, *low_pair, *high_pair)
+
+
+def _apply(action: str, bits: int, sets: dict[str, int]) -> None:
+    """Carry out an action such as `+ep` for the capabilities in `bits`."""
+    operator = action[0]
+    flags = action[1:]
+    for flag in sets:
+        if operator == "=":
+            sets[flag] &= ~bits
+        if flag not in flags:
+            continue
+        if operator == "-":
+            sets[flag] &= ~bits
+        else:
+            sets[flag] |= bits
 
 
 def _bits(names: str) -> int:

@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import sys
+from collections.abc import Iterable
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
@@ -27,7 +28,7 @@ from release.contents.drivers import lock as module_lock
 from tools import pylock
 from tools.brand import Brand, load_brand
 from tools.debian import changeover, commands, local_files, source_lock
-from tools.debian.lock import NATIVE
+from tools.debian.lock import NATIVE, LockedPackage
 from tools.debian.lock import load as load_lock
 from tools.debian.sync import sync as sync_packages
 from tools.workspace import repo_root, store_dir
@@ -149,22 +150,12 @@ def _write_locks(
         if keep_versions and commands.is_locked(path, arch):
             packages += len(load_lock(commands.lock_file_of(path, arch)).packages)
             continue
-        old_lock_file = commands.lock_file_of(path, arch)
-        # The holds of all brands apply to the base's list, and to no other list. The resolver calls
-        # `held` to get the packages of the old lock that must keep their versions.
+        # The holds of all brands apply to the base's list, and to no other list.
         is_base_list = path == commands.package_list_path(root)
-        has_holds = all_holds and is_base_list and old_lock_file.exists()
-        old_packages = load_lock(old_lock_file).packages if has_holds else ()
-        held = partial(holds.kept, all_holds, old_packages)
-        if has_holds and arch != NATIVE:
-            # A hold may name a package that exists only on x86-64. On arm64, it then holds the
-            # packages from the same Debian source, so `held` needs the x86-64 lock (`native`) too.
-            # `is_used` is false if no brand is built for this architecture. In that case, a held
-            # package is updated after all once the mirror has deleted its version.
-            is_used = any(arch in debian_architectures(brand) for brand in _brands())
-            held = partial(
-                held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used
-            )
+        old_lock_file = commands.lock_file_of(path, arch)
+        held = partial(holds.kept, all_holds, ())
+        if all_holds and is_base_list and old_lock_file.exists():
+            held = _held_in(old_lock_file, all_holds, root, arch)
         with download_bar("lock") as (note, progress):
             done = commands.lock(
                 root,
@@ -186,6 +177,21 @@ def _write_locks(
     for line in dict.fromkeys(warnings):
         click.echo(f"warning: {line}", err=True)
     return packages, changes
+
+
+def _held_in(
+    old_lock_file: Path, all_holds: Iterable[holds.PackageHold], root: Path, arch: str
+) -> partial[list[LockedPackage]]:
+    """Return the function by which the resolver gets the packages that must keep their versions."""
+    held = partial(holds.kept, all_holds, load_lock(old_lock_file).packages)
+    if arch == NATIVE:
+        return held
+    # A hold may name a package that exists only on x86-64. On arm64, it then holds the packages
+    # from the same Debian source, so `held` needs the x86-64 lock (`native`) too. `is_used` is
+    # false if no brand is built for this architecture. In that case, a held package is updated
+    # after all once the mirror has deleted its version.
+    is_used = any(arch in debian_architectures(brand) for brand in _brands())
+    return partial(held, native=load_lock(commands.lock_path(root)).packages, is_used=is_used)
 
 
 def _check(names: tuple[str, ...], as_json: bool) -> None:

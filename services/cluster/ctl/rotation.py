@@ -126,10 +126,19 @@ def await_rotation(client: Client, flags: Arguments) -> None:
             break
         if waited > EXPLAIN_AFTER_S and (members or workers) and not explained:
             explained = True
-            who = f"the members {', '.join(members)}" if members else f"{len(workers)} workers"
-            print(f"Waiting for {who}; see `fleetctl list-certificates`", file=sys.stderr)
+            _print_awaited(members, workers)
+    _conclude(progress, flags)
+
+
+def _print_awaited(members: Sequence[str], workers: Sequence[str]) -> None:
+    who = f"the members {', '.join(members)}" if members else f"{len(workers)} workers"
+    print(f"Waiting for {who}; see `fleetctl list-certificates`", file=sys.stderr)
+
+
+def _conclude(progress: Json, flags: Arguments) -> None:
+    """Report the end of a rotation, and renew the caller's credentials."""
     print(f"The cluster has a new CA, with the fingerprint {progress['issuer']}")
-    if workers:
+    if workers := progress["laggingWorkers"]:
         print(f"WARNING: these workers have not caught up: {', '.join(workers)}", file=sys.stderr)
     if credentials.user_name(flags):
         credentials.renew(flags)

@@ -79,17 +79,7 @@ class Translation:
             path: Path = ("storage", "filesystems", index)
             name = filesystem.get("name", "")
             mounted = filesystem.get("path", "")
-            if "mount" not in filesystem and "path" not in filesystem:
-                self._report.error(path, "filesystem is missing mount or path")
-            elif "mount" in filesystem and "path" in filesystem:
-                self._report.error(path, "filesystem has both mount and path defined")
-            elif "mount" in filesystem and name == "root":
-                self._report.error(path, "the root filesystem is part of the image: remove it")
-            elif mounted and not values.normalize(mounted).startswith(_ROOT):
-                self._report.error(
-                    (*path, "path"),
-                    f"{mounted} is outside the root filesystem, which Ignition mounts at {_ROOT}",
-                )
+            self._check_filesystem(filesystem, path)
             if name in roots and name != "root":
                 self._report.warn(
                     path, f'filesystem "{name}" shadows existing filesystem definition'
@@ -98,6 +88,21 @@ class Translation:
                 inside = values.normalize(mounted).removeprefix(_ROOT)
                 roots[name] = inside if mounted else f"{MOUNTS}/{index}"
         return roots
+
+    def _check_filesystem(self, filesystem: Object, path: Path) -> None:
+        name = filesystem.get("name", "")
+        mounted = filesystem.get("path", "")
+        if "mount" not in filesystem and "path" not in filesystem:
+            self._report.error(path, "filesystem is missing mount or path")
+        elif "mount" in filesystem and "path" in filesystem:
+            self._report.error(path, "filesystem has both mount and path defined")
+        elif "mount" in filesystem and name == "root":
+            self._report.error(path, "the root filesystem is part of the image: remove it")
+        elif mounted and not values.normalize(mounted).startswith(_ROOT):
+            self._report.error(
+                (*path, "path"),
+                f"{mounted} is outside the root filesystem, which Ignition mounts at {_ROOT}",
+            )
 
     def _filesystems(self) -> list[dict[str, Any]]:
         used = {
@@ -176,17 +181,7 @@ class Translation:
         result: list[dict[str, Any]] = []
         first_index = len(self._storage.get("files", []))
         for index, unit in enumerate(units):
-            path: Path = ("networkd", "units", index)
-            name = unit.get("name", "")
-            if problem := values.network_name_problem(name):
-                self._report.error((*path, "name"), problem)
-            parts = [(path, name, unit)]
-            for dropin_index, dropin in enumerate(unit.get("dropins", [])):
-                child_path = (*path, "dropins", dropin_index)
-                if problem := values.network_dropin_problem(dropin.get("name", "")):
-                    self._report.error((*child_path, "name"), problem)
-                parts.append((child_path, f"{name}.d/{dropin.get('name')}", dropin))
-            for origin, file, part in parts:
+            for origin, file, part in self._network_parts(unit, ("networkd", "units", index)):
                 if not part.get("contents"):
                     continue
                 if problem := values.unit_problem(part["contents"]):
@@ -202,6 +197,19 @@ class Translation:
                     }
                 )
         return result
+
+    def _network_parts(self, unit: Object, path: Path) -> list[tuple[Path, str, Object]]:
+        """Check the names of a networkd unit and its drop-ins. Return each with its file name."""
+        name = unit.get("name", "")
+        if problem := values.network_name_problem(name):
+            self._report.error((*path, "name"), problem)
+        parts = [(path, name, unit)]
+        for dropin_index, dropin in enumerate(unit.get("dropins", [])):
+            child_path = (*path, "dropins", dropin_index)
+            if problem := values.network_dropin_problem(dropin.get("name", "")):
+                self._report.error((*child_path, "name"), problem)
+            parts.append((child_path, f"{name}.d/{dropin.get('name')}", dropin))
+        return parts
 
     def _disk(self, old: Object, path: Path) -> dict[str, Any]:
         partitions = old.get("partitions", [])

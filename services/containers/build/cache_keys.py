@@ -62,18 +62,29 @@ def _instructions(text: bytes) -> Iterator[bytes]:
         if _is_skipped(line):
             yield line
             continue
-        parts = [line]
-        while parts[-1].rstrip().endswith(escape) or _is_skipped(parts[-1]):
-            next_line = next(lines, b"")
-            if not next_line:
-                break
-            parts.append(next_line)
+        parts = _continued(line, lines, escape)
         for delimiter in _HEREDOC.findall(b"".join(parts)):
-            for next_line in lines:
-                parts.append(next_line)
-                if next_line.strip() == delimiter:
-                    break
+            parts += _through(delimiter, lines)
         yield b"".join(parts)
+
+
+def _continued(first: bytes, lines: Iterator[bytes], escape: bytes) -> list[bytes]:
+    """Return an instruction's first line, and take those that continue it from `lines`."""
+    parts = [first]
+    while parts[-1].rstrip().endswith(escape) or _is_skipped(parts[-1]):
+        next_line = next(lines, b"")
+        if not next_line:
+            break
+        parts.append(next_line)
+    return parts
+
+
+def _through(delimiter: bytes, lines: Iterator[bytes]) -> Iterator[bytes]:
+    """Take the lines of a here-document from `lines`, including its delimiter."""
+    for line in lines:
+        yield line
+        if line.strip() == delimiter:
+            return
 
 
 def _is_skipped(line: bytes) -> bool:

@@ -34,13 +34,7 @@ def choose_volumes(
         # `containers` has only the deployment's own, while `mounts` covers the whole host.
         all_containers = {mount.container for mount in machine.mounts}
         foreign_containers = all_containers - machine.containers.keys()
-        # These are the volumes on this machine that the record lists, as current or outdated, and
-        # those that the deployment's containers mount.
-        recorded = record.current_hosts | record.copies
-        known = {volume for recorded_key, volume in recorded if recorded_key == machine_id}
-        known.update(
-            mount.source for mount in machine.mounts if mount.container not in foreign_containers
-        )
+        known = _known_volumes(record, machine_id, machine)
         for volume in sorted(machine.volumes & (known | declared)):
             users = {mount.container for mount in machine.mounts if mount.source == volume}
             foreign_users = users & foreign_containers
@@ -54,6 +48,14 @@ def choose_volumes(
             else:
                 say(f"keep {label}, which is external, or not known to be the project's own")
     return chosen
+
+
+def _known_volumes(record: Record, machine_id: str, machine: SurveyedHost) -> set[str]:
+    """Return a machine's volumes that the record lists, or that the deployment mounts there."""
+    recorded = record.current_hosts | record.copies
+    known = {volume for recorded_key, volume in recorded if recorded_key == machine_id}
+    known.update(mount.source for mount in machine.mounts if mount.container in machine.containers)
+    return known
 
 
 def remove_volumes(store: RecordStore, volumes: _Volumes, say: Progress) -> None:

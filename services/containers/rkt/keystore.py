@@ -63,17 +63,25 @@ def trust(flags: Flags, settings: Settings) -> None:
             raise StrakeError(f"{source} is not HTTPS", "add --insecure-allow-http to accept that")
         data = download.small_file(location, verify_tls="pubkey" not in settings.insecure)
         for key in keys.parse(data, source):
-            if key.kind != "gpg":
-                command = f"gear trust --prefix REGISTRY/PATH {source}"
-                raise StrakeError(f"{source} is not a GPG key", "use gear", command=command)
+            _require_gpg(key, source)
             is_trusted_host = settings.trusts_https and source.startswith("https://")
             skips_review = flags.switch("skip-fingerprint-review") or is_trusted_host
             _review(key, prefix, source, skip=skips_review)
-            path = settings.configs[-1] / _directory(prefix) / key.fingerprint.lower()
-            path.parent.mkdir(parents=True, exist_ok=True)
-            files.write(path, key.data, mode=0o644)
-            subject = f'key for prefix "{prefix}"' if prefix else "root key"
-            print(f'Added {subject} at "{path}"')
+            _store(key, prefix, settings)
+
+
+def _require_gpg(key: keys.Key, source: str) -> None:
+    if key.kind != "gpg":
+        command = f"gear trust --prefix REGISTRY/PATH {source}"
+        raise StrakeError(f"{source} is not a GPG key", "use gear", command=command)
+
+
+def _store(key: keys.Key, prefix: str, settings: Settings) -> None:
+    path = settings.configs[-1] / _directory(prefix) / key.fingerprint.lower()
+    path.parent.mkdir(parents=True, exist_ok=True)
+    files.write(path, key.data, mode=0o644)
+    subject = f'key for prefix "{prefix}"' if prefix else "root key"
+    print(f'Added {subject} at "{path}"')
 
 
 def _review(key: keys.Key, prefix: str, source: str, skip: bool) -> None:

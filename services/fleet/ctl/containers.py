@@ -153,6 +153,10 @@ def _options(
     yield Option("Service", "ExecStart", f"/usr/bin/podman run --name=%N {command}")
     yield Option("Service", "ExecStop", "/usr/bin/podman stop --ignore --time=10 %N")
     yield Option("Service", "ExecStopPost", "/usr/bin/podman rm --force --ignore %N")
+    yield from _fleet_options(flags, mounts)
+
+
+def _fleet_options(flags: Arguments, mounts: list[str]) -> Iterator[Option]:
     for port in flags.publish:
         yield Option("X-Fleet", "Ports", _host_port(port))
     if flags.port_name:

@@ -107,7 +107,7 @@ class Registry:
         logged_in = False
         with ExitStack() as stack:
             while True:
-                url = path if "://" in path else f"{self._base}/v2/{self.reference.name}/{path}"
+                url = self._url(path)
                 authorization = _header(self._authorization if self._is_own(url) else "")
                 try:
                     response = stack.enter_context(
@@ -122,10 +122,7 @@ class Registry:
                     break
                 except StatusError as error:
                     self._scheme_is_known = True
-                    is_challenge = error.status == HTTPStatus.UNAUTHORIZED and self._is_own(
-                        error.url
-                    )
-                    if logged_in or not is_challenge or not self._log_in(error.headers, progress):
+                    if logged_in or not self._answer_challenge(error, progress):
                         raise self._described(error) from None
                     logged_in = True
                 except HttpError as error:
@@ -156,6 +153,9 @@ class Registry:
     def _base(self) -> str:
         return f"{self._scheme}://{self._host}"
 
+    def _url(self, path: str) -> str:
+        return path if "://" in path else f"{self._base}/v2/{self.reference.name}/{path}"
+
     def _is_own(self, url: str) -> bool:
         return is_same_server(self._base, url)
 
@@ -178,6 +178,11 @@ class Registry:
         safe = has_consent or all(map(_is_private, (url, self._base)))
         self._login_withheld = self._login is not None and not safe
         return self._login if safe else None
+
+    def _answer_challenge(self, error: StatusError, progress: Progress | None) -> bool:
+        """Log in if the error is the registry's own request for that. Return whether it did."""
+        is_challenge = error.status == HTTPStatus.UNAUTHORIZED and self._is_own(error.url)
+        return is_challenge and self._log_in(error.headers, progress)
 
     def _log_in(self, headers: http.client.HTTPMessage, progress: Progress | None) -> bool:
         """Answer a challenge. Return False if there is nothing to answer it with."""

@@ -70,10 +70,7 @@ def from_flags(
         return None
     if call["stages"] and call["duration"] is not None:
         raise UsageError("--stages and --duration exclude each other")
-    group = None if new_group else call.client.get(call.in_group())
-    stored = _stored(group, inherited=inherited) if group else None
-    if group and stored and not group["policy"]["plan"] and call["duration"] is not None:
-        stored = {**stored, "canaries": []}  # A ramp replaces the last rollout's stages.
+    stored = None if new_group else _plan_to_change(call, inherited=inherited)
     plan: dict[str, Any] = {"stages": [], "ramp": None, **(stored or {}), **call.given(RULES)}
     stage_settings = call.given(_EACH_STAGE)
     if call["stages"]:
@@ -88,12 +85,16 @@ def from_flags(
     _place_canaries(call, plan, stage_settings)
     if stage_settings and not plan["stages"]:
         raise UsageError(f"--{next(iter(stage_settings)).replace('_', '-')} requires --stages")
-    if ramp := plan["ramp"]:
-        frame = ramp["frame"] if call["frame-size"] is None else call["frame-size"]
-        ramp["frame"] = min(frame, ramp["duration"])
-    elif call["frame-size"] is not None:
-        raise UsageError("--frame-size requires --duration")
+    _set_frame(plan["ramp"], call["frame-size"])
     return plan
+
+
+def _plan_to_change(call: Call, *, inherited: bool) -> Record | None:
+    group = call.client.get(call.in_group())
+    stored = _stored(group, inherited=inherited) if group else None
+    if group and stored and not group["policy"]["plan"] and call["duration"] is not None:
+        return {**stored, "canaries": []}  # A ramp replaces the last rollout's stages.
+    return stored
 
 
 def _stored(group: Record, *, inherited: bool) -> Record | None:
@@ -136,6 +137,14 @@ def _place_canaries(call: Call, plan: dict[str, Any], stage_settings: _Stage) ->
         plan["stages"] = [stage for stage in stages if stage["percent"]]
     elif stages[0]["percent"]:
         plan["stages"] = [stages[0] | {"percent": 0}, *stages]
+
+
+def _set_frame(ramp: dict[str, Any] | None, frame_size: float | None) -> None:
+    if ramp:
+        frame = ramp["frame"] if frame_size is None else frame_size
+        ramp["frame"] = min(frame, ramp["duration"])
+    elif frame_size is not None:
+        raise UsageError("--frame-size requires --duration")
 
 
 def describe(plan: Record) -> str:
