@@ -1,4 +1,7 @@
-"""`./strake rules`: show or change the rules that a repository has published."""
+"""`./strake rules`: show or change the rules that a repository has published.
+
+A channel's *gate* is what a release needs to enter it: checks, days and rebuilders.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -73,30 +76,31 @@ def rules(
     published = repo.published(repo.state(), now())
     gates = repo.gates()
     chosen = [published.channel(name) for name in dict.fromkeys(channels or published.channels)]
-    if publish or loosen or barriers:
-        # --remove-barrier changes every chosen channel. The other flags change only the channels
-        # for which this checkout has another gate than the published one.
-        names = tuple(
-            channel.name for channel in chosen if barriers or _differences(channel, gates)
-        )
-        request = ChangeRules(
-            names, loosen=loosen, remove_barriers=tuple(map(parse_version, barriers)), why=why
-        )
-        change = submit(repo, lambda _: request, now())
-        after = change.state
-        summary = (
-            f"published the rules of {', '.join(names)}" if names else "the rules are the same"
-        )
-        described = {
-            channel.name: _as_json(after.channels.get(channel.name, channel), gates)
-            for channel in chosen
-        }
-        report_change(repo, change, summary, as_json=as_json, fields={"channels": described})
-    elif as_json:
-        described = {channel.name: _as_json(channel, gates) for channel in chosen}
+    if not (publish or loosen or barriers):
+        _show(chosen, gates, as_json=as_json)
+        return
+    # --remove-barrier changes every chosen channel. The other flags change only the channels
+    # for which this checkout has another gate than the published one.
+    names = tuple(channel.name for channel in chosen if barriers or _differences(channel, gates))
+    request = ChangeRules(
+        names, loosen=loosen, remove_barriers=tuple(map(parse_version, barriers)), why=why
+    )
+    change = submit(repo, lambda _: request, now())
+    after = change.state
+    summary = f"published the rules of {', '.join(names)}" if names else "the rules are the same"
+    described = {
+        channel.name: _as_json(after.channels.get(channel.name, channel), gates)
+        for channel in chosen
+    }
+    report_change(repo, change, summary, as_json=as_json, fields={"channels": described})
+
+
+def _show(channels: list[ChannelState], gates: Mapping[str, GateRules], *, as_json: bool) -> None:
+    if as_json:
+        described = {channel.name: _as_json(channel, gates) for channel in channels}
         click.echo(json.dumps({"channels": described}, indent=2))
     else:
-        for channel in chosen:
+        for channel in channels:
             click.echo("\n  ".join(_lines(channel, gates)))
 
 

@@ -96,7 +96,6 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
     enrollment = state.machines[machine_id]
     # If the machine has not reported a status yet, use the last certificate that it was issued.
     status = state.statuses.get(machine_id) or Status(enrollment.expires, enrollment.issuer)
-    seconds_left = status.expires - time.time()
     problem = ""
     if enrollment.revoked:
         # `cleared` means that all of the machine's data in etcd has been removed.
@@ -104,15 +103,7 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
         status = Status()
     else:
         condition = "up" if live else "down"
-        overdue_below_s = member.identity.certificate_lifetime * _OVERDUE
-        if status.error:
-            problem = drop_unprintable(status.error[:_MAX_ERROR])
-        elif status.expires and seconds_left <= 0:
-            problem = "the certificate has expired"
-        elif status.issuer and status.issuer != state.trust.issuer:
-            problem = "the certificate is from an earlier CA"
-        elif live and status.expires and seconds_left < overdue_below_s:
-            problem = "the renewal is overdue"
+        problem = _certificate_problem(status, state, member, is_up=bool(live))
     return {
         "id": machine_id,
         "address": live.address if live and enrollment.role != MEMBER else enrollment.address,
@@ -123,6 +114,20 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
         "problem": problem,
         "token": enrollment.token or None,
     }
+
+
+def _certificate_problem(status: Status, state: State, member: Member, *, is_up: bool) -> str:
+    seconds_left = status.expires - time.time()
+    overdue_below_s = member.identity.certificate_lifetime * _OVERDUE
+    if status.error:
+        return drop_unprintable(status.error[:_MAX_ERROR])
+    if status.expires and seconds_left <= 0:
+        return "the certificate has expired"
+    if status.issuer and status.issuer != state.trust.issuer:
+        return "the certificate is from an earlier CA"
+    if is_up and status.expires and seconds_left < overdue_below_s:
+        return "the renewal is overdue"
+    return ""
 
 
 async def _member_seed(member: Member, request: Request) -> HttpResponse:

@@ -52,8 +52,7 @@ def intended(name: str, known: Mapping[str, Key]) -> str:
     return spelling.closest(name, known)
 
 
-def hint(name: str, known: Mapping[str, Key]) -> str:
-    """Return a hint for the unknown key `name`, or "". `known` are the valid keys at its level."""
+def _where_it_belongs(name: str, known: Mapping[str, Key]) -> str:
     if known is keys.CLOUD_CONFIG:
         if name in keys.COREOS:
             return "it belongs under coreos"
@@ -66,6 +65,13 @@ def hint(name: str, known: Mapping[str, Key]) -> str:
         return "use owner"
     elif name in keys.CLOUD_CONFIG:
         return "it belongs at the top level, without indentation"
+    return ""
+
+
+def hint(name: str, known: Mapping[str, Key]) -> str:
+    """Return a hint for the unknown key `name`, or "". `known` are the valid keys at its level."""
+    if misplaced := _where_it_belongs(name, known):
+        return misplaced
     for advice, names in _CLOUD_INIT.items():
         if name in names.split() and (known is keys.CLOUD_CONFIG or name not in _SYNONYMS):
             return advice

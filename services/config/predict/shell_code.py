@@ -101,21 +101,25 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         where = path or "the script"
         for clue, reason in _missing_features(text, setup):
             yield about_file(path, f"{where} uses {clue}, but {reason}", clue)
-        if path.endswith((".yaml", ".yml")):
-            continue
-        code = _QUOTED_WORD.sub(r"\1", text.replace("\\\n", " "))
-        code = _IN_CONTAINER.sub("", code)
-        for command in _COMMAND.finditer(code):
-            if reason := _problem(command, setup):
-                yield about_file(path, f"{where}: {reason}", command["program"])
-            elif command["program"] == "modprobe":
-                yield from kernel_features.check_modprobe(path, command["rest"], setup)
-        yield from script_operands.check(path, code, setup)
-        if unknown := _unknown_programs(path, code, setup):
-            note = f"{where}: not checked: if these are commands, the image lacks them: "
-            yield about_file(path, note + ", ".join(unknown[:20]), unknown[0], Level.INFO)
-        for syntax in _bash_syntax_in_sh(path, code, setup):
-            yield about_file(path, f"{where} uses `{syntax}`, but sh is dash: use bash", syntax)
+        if not path.endswith((".yaml", ".yml")):
+            yield from _check_commands(path, text, setup)
+
+
+def _check_commands(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    where = path or "the script"
+    code = _QUOTED_WORD.sub(r"\1", text.replace("\\\n", " "))
+    code = _IN_CONTAINER.sub("", code)
+    for command in _COMMAND.finditer(code):
+        if reason := _problem(command, setup):
+            yield about_file(path, f"{where}: {reason}", command["program"])
+        elif command["program"] == "modprobe":
+            yield from kernel_features.check_modprobe(path, command["rest"], setup)
+    yield from script_operands.check(path, code, setup)
+    if unknown := _unknown_programs(path, code, setup):
+        note = f"{where}: not checked: if these are commands, the image lacks them: "
+        yield about_file(path, note + ", ".join(unknown[:20]), unknown[0], Level.INFO)
+    for syntax in _bash_syntax_in_sh(path, code, setup):
+        yield about_file(path, f"{where} uses `{syntax}`, but sh is dash: use bash", syntax)
 
 
 def _bash_syntax_in_sh(path: str, code: str, setup: ProvisionedMachine) -> Iterator[str]:
@@ -160,14 +164,19 @@ def _problem(command: re.Match[str], setup: ProvisionedMachine) -> str:
         return f"podman has no `docker {verb}`: {_DOCKER}"
     if program == "docker" and verb == "compose" and _lacks_compose(setup):
         return "`docker compose` needs the program docker-compose: install it in /opt/bin"
-    if program == "tar":
-        for helper, pattern in _TAR_HELPERS.items():
-            if re.search(pattern, command["rest"]) and _lacks(helper, setup):
-                return f"tar needs {helper}, which the image lacks: {_ELSEWHERE}"
+    if program == "tar" and (helper := _missing_decompressor(command["rest"], setup)):
+        return f"tar needs {helper}, which the image lacks: {_ELSEWHERE}"
     # `commands` reports the program of an Exec line.
     is_main_program = command["unit"] and not command["prefixes"]
     if program in _ADVICE and not is_main_program and _lacks(program, setup):
         return f"the image has no {program}: {_ADVICE[program]}"
+    return ""
+
+
+def _missing_decompressor(tar_arguments: str, setup: ProvisionedMachine) -> str:
+    for helper, pattern in _TAR_HELPERS.items():
+        if re.search(pattern, tar_arguments) and _lacks(helper, setup):
+            return helper
     return ""
 
 

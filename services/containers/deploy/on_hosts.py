@@ -120,20 +120,11 @@ class _Deployment:
             self._client, machines, lambda machine: checks.check_host(self._client, machine, steps)
         )
         self._missing_paths = dict(zip(machines, missing, strict=True))
-        volumes = {name for step in steps for name in step.container.named_volumes}
-        was_ever_saved = bool(self._record.serial)
-        is_new = not was_ever_saved and not any(map(self._data.hosts_with, volumes))
-        if volumes and is_new and self._request.hosts:
-            self._say(
-                f"{self._record.name} is new on these hosts, so its volumes start empty; to move it"
-                " here, name its present host too"
-            )
+        self._say_if_volumes_are_new(steps)
         for warning in warnings:
             self._say(f"warning: {warning}")
         warnings = self._said + self._warn_once(notices.about_project(steps)) + warnings
-        for step in steps:
-            if step.keeps_image and not self._request.amends:
-                self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
+        self._say_kept_images(steps)
         volumes_to_remove = []
         if self._request.remove_volumes:
             volumes_to_remove = removal.choose_volumes(
@@ -159,6 +150,21 @@ class _Deployment:
             if volumes_to_remove:
                 removal.remove_volumes(store, volumes_to_remove, self._say)
         return self._report(steps, warnings)
+
+    def _say_if_volumes_are_new(self, steps: Sequence[Step]) -> None:
+        volumes = {name for step in steps for name in step.container.named_volumes}
+        was_ever_saved = bool(self._record.serial)
+        is_new = not was_ever_saved and not any(map(self._data.hosts_with, volumes))
+        if volumes and is_new and self._request.hosts:
+            self._say(
+                f"{self._record.name} is new on these hosts, so its volumes start empty; to move it"
+                " here, name its present host too"
+            )
+
+    def _say_kept_images(self, steps: Sequence[Step]) -> None:
+        for step in steps:
+            if step.keeps_image and not self._request.amends:
+                self._say(f"{step.name} keeps its image; to try the newer one again, pass --pull")
 
     def _warn_once(self, warnings: Iterable[str]) -> list[str]:
         """Give the warnings that no earlier run has given, and return them. A dry run gives all."""
@@ -270,17 +276,13 @@ class _Deployment:
             if new_claims or arriving_volumes or pending.mounts != stored.mounts:
                 store.save(pending)
             warnings = rollout.apply()
-            after = self._updates.finished(
-                steps, self._updates.with_new_volumes(store.record, steps)
-            )
+            after = self._finished(steps, store.record)
             store.save(after)
         except Slow as error:
             # The slow container keeps running, so the new version is saved as the current one.
             # `--rollback` then returns to the version from before this run.
             with uninterrupted():
-                after = self._updates.finished(
-                    steps, self._updates.with_new_volumes(store.record, steps)
-                )
+                after = self._finished(steps, store.record)
                 store.save(replace(after, due_jobs=rollout.due_jobs))
             has_changed = any(step.action not in (Action.KEEP, Action.START) for step in steps)
             raise explain_slow(error, self._request, after, has_changed=has_changed) from None
@@ -310,6 +312,14 @@ class _Deployment:
             if rollout.has_begun:
                 explain_rollback(error, failures)
             raise
+        self._clean_up(rollout, store, after)
+        return warnings
+
+    def _finished(self, steps: Sequence[Step], record: Record) -> Record:
+        return self._updates.finished(steps, self._updates.with_new_volumes(record, steps))
+
+    def _clean_up(self, rollout: Rollout, store: RecordStore, after: Record) -> None:
+        """Delete the unwanted containers, and then drop their claims from the record `after`."""
         undeleted = rollout.delete_leftovers()
         if undeleted:
             step, failure = undeleted[0]
@@ -323,7 +333,6 @@ class _Deployment:
         former_hosts = self._machines.keys() - self._scope.sites if after.current else set()
         if after.claims or former_hosts:
             store.save(replace(after, claims=frozenset()), former_hosts)
-        return warnings
 
     def _report(self, steps: Sequence[Step], warnings: Sequence[str]) -> Report:
         # A move also has a DELETE step on the host that it leaves, which is not reported.

@@ -126,7 +126,15 @@ def judge(facts: Facts) -> tuple[Verdict, str]:
     is_same_storage = old and new and old.identity and old.identity == new.identity
     if not facts.earlier_place or is_old_empty or is_same_storage:
         return Verdict.FINE, ""
-    has_data = f"{name} has its data in {facts.earlier_place}"
+    return _judge_move(facts)
+
+
+def _judge_move(facts: Facts) -> tuple[Verdict, str]:
+    """Judge a place by comparing it with the earlier one, which may have data."""
+    place = facts.place
+    new = facts.contents
+    old = facts.earlier_contents
+    has_data = f"{facts.container} has its data in {facts.earlier_place}"
     if old and old.is_unmounted:
         has_data += ", whose disk is not mounted"
         old = None  # Its contents are unknown.

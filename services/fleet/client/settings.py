@@ -71,25 +71,7 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
     Raises SettingsError.
     """
-    given: dict[str, tuple[str, str]] = {}  # Where each setting was given, and its value.
-    warnings: list[str] = []
-    for line_number, name, value in fleet_conf.lines(text):
-        if value is None:
-            line = text.splitlines()[line_number - 1]
-            raise SettingsError(
-                f"line {line_number} is not a setting: {line}", "expected NAME=VALUE"
-            )
-        given[name] = f"line {line_number}", value
-    for variable, value in variables.items():
-        if variable.startswith("FLEET_") and value:
-            name = variable.removeprefix("FLEET_").lower()
-            _, earlier_value = given.get(name, (variable, value))
-            if fleet_conf.unquoted(earlier_value) != fleet_conf.unquoted(value):
-                warnings.append(
-                    f"{name}= in fleet.conf has no effect, because {variable} is set:"
-                    " see `systemctl cat fleet`"
-                )
-            given[name] = variable, value
+    given, warnings = _given(text, variables)
     fields: dict[str, Any] = {}
     etcd: dict[str, Any] = {}
     for name, (where, value) in given.items():
@@ -110,6 +92,30 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
             raise SettingsError(f"{where}: {name}={value} is invalid", str(error)) from error
         warnings += (f"{where}: {doubt}" for doubt in fleet_conf.doubts(name, value))
     return _checked(Settings(etcd=GatewayConfig(**etcd), warnings=tuple(warnings), **fields))
+
+
+def _given(text: str, variables: Mapping[str, str]) -> tuple[dict[str, tuple[str, str]], list[str]]:
+    """Return each setting's origin and value by name, and warnings about overridden lines."""
+    given: dict[str, tuple[str, str]] = {}
+    warnings: list[str] = []
+    for line_number, name, value in fleet_conf.lines(text):
+        if value is None:
+            line = text.splitlines()[line_number - 1]
+            raise SettingsError(
+                f"line {line_number} is not a setting: {line}", "expected NAME=VALUE"
+            )
+        given[name] = f"line {line_number}", value
+    for variable, value in variables.items():
+        if variable.startswith("FLEET_") and value:
+            name = variable.removeprefix("FLEET_").lower()
+            _, earlier_value = given.get(name, (variable, value))
+            if fleet_conf.unquoted(earlier_value) != fleet_conf.unquoted(value):
+                warnings.append(
+                    f"{name}= in fleet.conf has no effect, because {variable} is set:"
+                    " see `systemctl cat fleet`"
+                )
+            given[name] = variable, value
+    return given, warnings
 
 
 def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Settings:

@@ -3,6 +3,9 @@
 As in `machine.slots`, the disk itself records the progress, and a UKI exists only while its slot is
 complete. A disk that could boot before a step can boot after it. A blank disk gets its boot loader
 last, so the firmware passes over it until then.
+
+A *slot* is a root partition with one release. A *UKI* (unified kernel image) is the file on the
+ESP, the EFI system partition, that boots one slot.
 """
 
 from __future__ import annotations
@@ -86,12 +89,8 @@ def next_step(wanted: Contents, copy: Contents, running: UUID | None) -> Step | 
     """Return the next step, or None if nothing is left to do while the slot `running` is in use."""
     # If only one release fits beside the running one, it must not be one that may yet fail.
     entries = sorted(_bootable(wanted), key=lambda entry: (entry.failed, entry.boot_unconfirmed))
-    for entry in entries:
-        if (twin := copy.twin(entry)) and twin.file != entry.file:
-            return Rename(twin.file, entry.file)
-    for entry in entries:  # This comes first, because filling a slot removes a UKI.
-        if copy.slot(entry.partition) and copy.twin(entry) is None:
-            return CopyUki(entry)
+    if step := _uki_step(entries, copy):  # This comes first, because filling a slot removes a UKI.
+        return step
     kept = {running, *(entry.partition for entry in entries)}
     for entry in entries:
         if copy.slot(entry.partition) is None and (step := _fill_slot(entry, copy, kept)):
@@ -143,6 +142,17 @@ def _bootable(disk: Contents) -> list[Entry]:
         if disk.slot(entry.partition):
             by_identity.setdefault(_identity(entry), entry)
     return list(by_identity.values())
+
+
+def _uki_step(entries: list[Entry], copy: Contents) -> Step | None:
+    """Return the next step that renames a UKI, or copies one whose slot the disk has."""
+    for entry in entries:
+        if (twin := copy.twin(entry)) and twin.file != entry.file:
+            return Rename(twin.file, entry.file)
+    for entry in entries:
+        if copy.slot(entry.partition) and copy.twin(entry) is None:
+            return CopyUki(entry)
+    return None
 
 
 def _fill_slot(entry: Entry, copy: Contents, kept: set[UUID | None]) -> Step | None:

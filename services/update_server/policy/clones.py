@@ -37,6 +37,11 @@ def observe(machine: MachineRecord, report: Report, now: float) -> str:
         machine.boots = json.dumps(earlier, separators=(",", ":"))
     machine.boot_id = boot
     recent = [(old_boot, name) for old_boot, name, ended in earlier if now - ended < _HOUR]
+    return _sign(boot, alias, recent, has_returned=has_returned)
+
+
+def _sign(boot: str, alias: str, recent: list[tuple[str, str]], *, has_returned: bool) -> str:
+    """Describe a sign of clones, or return "". `recent` has the last hour's boots and aliases."""
     aliases = sorted({alias, *(name for _, name in recent)} - {""})
     boots = {boot, *(old_boot for old_boot, _ in recent)}
     named = f" ({', '.join(aliases)})" if len(aliases) > 1 else ""
