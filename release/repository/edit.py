@@ -118,23 +118,11 @@ class Edit:
         self._changed: set[str] = set()
         self._snapshot_fields: dict[str, object] = {}
         self._rules_state = self.state.for_rules(now)
-        has_outages = OUTAGES in self.state.snapshot.signed.unrecognized_fields
-        if self.is_new:
-            self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
-        elif self.state.timestamp.signed.is_expired(now) or (trust_clock and has_outages):
-            # If the timestamp has expired, this edit ends an outage, which is recorded. A clock
-            # that was ahead may also have recorded outages that are still in the future. The list
-            # in `_rules_state` ends at `now`, so `trust_clock` writes that list to remove them.
-            self._snapshot_fields[OUTAGES] = [list(span) for span in self._rules_state.outages]
+        self._set_identity_or_outages()
         self._adopt_targets()
         if not trust_clock:
             self._check_clock()
-        if published is None:
-            self._create_channels(self.state.channel_names())
-        elif "targets" in self._changed:
-            # New targets metadata may add channels of the brand's own.
-            added = (name for name in self.state.channel_names() if name not in CHANNELS)
-            self._create_channels([name for name in added if name not in self.state.roles])
+        self._create_missing_channels()
         for channel in self.state.channel_names():
             if channel in self.state.roles and not self._accepted(channel):
                 self.renew(channel)
@@ -299,6 +287,18 @@ class Edit:
         self.transaction.publish(encode(self.state.timestamp), roots)
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")
 
+    def _set_identity_or_outages(self) -> None:
+        has_outages = OUTAGES in self.state.snapshot.signed.unrecognized_fields
+        if self.is_new:
+            self._snapshot_fields[IDENTITY] = secrets.token_hex(8)
+        elif self.state.timestamp.signed.is_expired(self._now) or (
+            self._trust_clock and has_outages
+        ):
+            # If the timestamp has expired, this edit ends an outage, which is recorded. A clock
+            # that was ahead may also have recorded outages that are still in the future. The list
+            # in `_rules_state` ends at `now`, so `trust_clock` writes that list to remove them.
+            self._snapshot_fields[OUTAGES] = [list(span) for span in self._rules_state.outages]
+
     def _renew_aging_roles(self) -> None:
         """In each changed channel, renew the roles that have used up a third of their lifetime.
 
@@ -403,6 +403,14 @@ class Edit:
         snapshot = Snapshot(meta={})
         timestamp.version = snapshot.version = 0
         return State(Metadata(timestamp), Metadata(snapshot), self.keys.complete_targets())
+
+    def _create_missing_channels(self) -> None:
+        if self.is_new:
+            self._create_channels(self.state.channel_names())
+        elif "targets" in self._changed:
+            # New targets metadata may add channels of the brand's own.
+            added = (name for name in self.state.channel_names() if name not in CHANNELS)
+            self._create_channels([name for name in added if name not in self.state.roles])
 
     def _create_channels(self, channels: Sequence[str]) -> None:
         """Create an empty role for each channel whose keys are available.

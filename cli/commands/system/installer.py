@@ -85,21 +85,8 @@ def installer(
     """
     _check_names(disks, "--disk")
     _check_names(mirrors, "--mirror")
-    if output.exists() and output.samefile(iso):
-        raise click.UsageError(
-            "the output is the ISO itself, which would no longer match its release"
-        )
-    if config and output.exists() and output.samefile(config):
-        raise click.UsageError("the output is the config, which would be lost")
-    if output.exists() and not output.is_file():
-        raise click.UsageError(f"{output} is not a file; write the finished ISO to a stick with dd")
-    # The flavor decides what the config is checked against. Without --flavor, the name of the ISO
-    # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor,
-    # and acme_400.0.0.iso has the lean one.
-    if not flavor and re.search(r"_\d+\.\d+\.\d+$", iso.stem):
-        flavor = flavors.LEAN
-    is_metal = not flavor and iso.stem.endswith(("-metal", "-arm64"))
-    flavor = flavors.METAL if is_metal else flavor_of(brand, flavor)
+    _check_output(output, iso, config)
+    flavor = _flavor_of_iso(iso, brand, flavor)
     data, desired = _checked(config, brand, flavor) if config else (b"", DesiredState())
     mirrors = _mirrors(disks, mirrors, desired, flavor)
     disks = disks or desired.mirror[:1]
@@ -113,24 +100,49 @@ def installer(
         factory=_files_in(factory) if factory else (),
     )
     try:
-        with iso.open("rb") as source:
-            # The ISO has a file of fixed size that is reserved for the settings. The copy differs
-            # from the ISO only in those bytes.
-            offset, size = settings.locate(source)
-            if offset + size > iso.stat().st_size:
-                raise SettingsError("it is truncated", "download it again")
-            source.seek(0)
-            with files.atomic_writer(output, mode=0o600) as copy:
-                while chunk := source.read(1 << 20):
-                    copy.write(chunk)
-                copy.seek(offset)
-                copy.write(wanted.encode(size))
+        _write_copy(iso, output, wanted)
     except SettingsError as error:
         raise SettingsError(f"{shell_path(iso)}: {error.message}", error.hint) from error
     system_disk = " or ".join(disks)
     target = " and ".join(dict.fromkeys((system_disk, *mirrors)))
     effect = f"ERASES {target} and installs on it" if erase else f"installs on a blank {target}"
     click.echo(f"wrote {shell_path(output)}: a machine that boots it {effect}")
+
+
+def _check_output(output: Path, iso: Path, config: Path | None) -> None:
+    if output.exists() and output.samefile(iso):
+        raise click.UsageError(
+            "the output is the ISO itself, which would no longer match its release"
+        )
+    if config and output.exists() and output.samefile(config):
+        raise click.UsageError("the output is the config, which would be lost")
+    if output.exists() and not output.is_file():
+        raise click.UsageError(f"{output} is not a file; write the finished ISO to a stick with dd")
+
+
+def _flavor_of_iso(iso: Path, brand: str, flavor: str | None) -> str:
+    # The flavor decides what the config is checked against. Without --flavor, the name of the ISO
+    # tells it: acme_400.0.0-metal.iso and acme_400.0.0-arm64.iso both have the metal flavor,
+    # and acme_400.0.0.iso has the lean one.
+    if not flavor and re.search(r"_\d+\.\d+\.\d+$", iso.stem):
+        flavor = flavors.LEAN
+    is_metal = not flavor and iso.stem.endswith(("-metal", "-arm64"))
+    return flavors.METAL if is_metal else flavor_of(brand, flavor)
+
+
+def _write_copy(iso: Path, output: Path, wanted: Settings) -> None:
+    with iso.open("rb") as source:
+        # The ISO has a file of fixed size that is reserved for the settings. The copy differs
+        # from the ISO only in those bytes.
+        offset, size = settings.locate(source)
+        if offset + size > iso.stat().st_size:
+            raise SettingsError("it is truncated", "download it again")
+        source.seek(0)
+        with files.atomic_writer(output, mode=0o600) as copy:
+            while chunk := source.read(1 << 20):
+                copy.write(chunk)
+            copy.seek(offset)
+            copy.write(wanted.encode(size))
 
 
 def _files_in(directory: Path) -> tuple[tuple[str, int, bytes], ...]:

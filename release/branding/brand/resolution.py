@@ -15,7 +15,7 @@ systemd-timesyncd. A conflict with any other package of the base is an error.
 import hashlib
 import json
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import quote
@@ -198,29 +198,24 @@ class _Solver:
         wanted = sorted(
             {*names, *own, *needed, *self._catalogue.candidates.essential()} - self._image.keys()
         )
-        pinned = package_settings.pinned_versions(self._brand.packages)
-        for name in pinned.keys() & self._image.keys():
-            if (version := self._image[name].version) != pinned[name]:
-                raise BrandPackagesError(f"the base has {name} {version}", self._edit_hint)
-        shipped = self._extend(
-            [f"{name}={pinned[name]}" if name in pinned else name for name in wanted], candidates
-        )
+        shipped = self._extend(self._with_pinned_versions(wanted), candidates)
         self._check_replaced(shipped.removed)
         sets = {BRAND: shipped.added, TOOLS: self._extend(self._rules.tools, candidates).added}
         if self._brand.architectures and catalogue.architecture == NATIVE:
             sets[EMULATOR] = self._extend(self._rules.emulator, candidates).added
-        # A package that is in several sets gets one entry, which names all of them.
-        packages: dict[str, LockedPackage] = {}
-        for set_name, chosen in sets.items():
-            for candidate in chosen:
-                name = candidate.fields["package"]
-                if name not in packages:
-                    packages[name] = replace(held.get(name) or self._entry(candidate), sets=())
-                packages[name] = replace(packages[name], sets=(*packages[name].sets, set_name))
+        packages = self._entries(sets, held)
         suites = tuple(index.locked for index in self._indices)
         ordered = tuple(packages[name] for name in sorted(packages))
         lock = Lock(self._base.epoch, suites, ordered, digests(self._root, self._brand))
         return Resolved(lock, tuple(sorted(shipped.removed)))
+
+    def _with_pinned_versions(self, wanted: Iterable[str]) -> list[str]:
+        """Write a pinned package as `NAME=VERSION`. The base must have no other version."""
+        pinned = package_settings.pinned_versions(self._brand.packages)
+        for name in pinned.keys() & self._image.keys():
+            if (version := self._image[name].version) != pinned[name]:
+                raise BrandPackagesError(f"the base has {name} {version}", self._edit_hint)
+        return [f"{name}={pinned[name]}" if name in pinned else name for name in wanted]
 
     def _extend(self, names: Sequence[str], candidates: resolve.Candidates) -> resolve.Extension:
         """Return what apt adds to the base's packages, and removes, to install `names`."""
@@ -242,6 +237,19 @@ class _Solver:
                     f"{self._subject} cannot be installed: {error.message}",
                     f"{self._edit_hint}; if a package of the base is too old, update the base",
                 ) from error
+
+    def _entries(
+        self, sets: Mapping[str, Iterable[resolve.Candidate]], held: dict[str, LockedPackage]
+    ) -> dict[str, LockedPackage]:
+        # A package that is in several sets gets one entry, which names all of them.
+        packages: dict[str, LockedPackage] = {}
+        for set_name, chosen in sets.items():
+            for candidate in chosen:
+                name = candidate.fields["package"]
+                if name not in packages:
+                    packages[name] = replace(held.get(name) or self._entry(candidate), sets=())
+                packages[name] = replace(packages[name], sets=(*packages[name].sets, set_name))
+        return packages
 
     def _entry(self, candidate: resolve.Candidate) -> LockedPackage:
         """Return a lock entry. One from a brand's archive gets its URL, and a made-up pool path."""

@@ -65,14 +65,7 @@ def _to_directory(
     is named like a backup of this cluster is kept, and causes a warning.
     """
     directory = Path(schedule.destination)
-    existing = next(folder for folder in (directory, *directory.parents) if folder.exists())
-    # `paths.directory` is on the member's own disk.
-    is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev
-    # `schedule.mounted` says that the directory was on another file system, such as NFS, when the
-    # schedule was set. If that is not mounted now, the backup would end up on the very disk whose
-    # failure it is meant to survive.
-    if schedule.mounted and not is_mounted:
-        raise BackupError(f"{directory} is on the member's own disk", "mount its file system")
+    is_mounted = _check_mount(schedule, paths)
     directory.mkdir(0o700, parents=True, exist_ok=True)
     manifest = saving.save(options, directory / name, schedule.passphrase)
     outcome = Outcome(name, manifest.seed.ca_fingerprint, mounted=is_mounted)
@@ -89,10 +82,7 @@ def _to_directory(
         for old in surplus(ours, name, schedule.keep):
             (directory / old).unlink()
             ours.remove(old)
-        # These are the temporary files of backups that were interrupted.
-        for path in directory.glob(".backup.*"):
-            if path.stat().st_mtime < time.time() - _LEFTOVER_S:
-                path.unlink()
+        _remove_leftovers(directory)
     except OSError as error:
         return replace(outcome, warning=f"cannot delete an old backup: {_describe(error)}")
     if spared:
@@ -102,6 +92,27 @@ def _to_directory(
         )
         outcome = replace(outcome, warning=warning)
     return replace(outcome, stored=(*ours, name))
+
+
+def _check_mount(schedule: Schedule, paths: Paths) -> bool:
+    """Return whether the destination is on another file system. Raises BackupError."""
+    directory = Path(schedule.destination)
+    existing = next(folder for folder in (directory, *directory.parents) if folder.exists())
+    # `paths.directory` is on the member's own disk.
+    is_mounted = existing.stat().st_dev != paths.directory.stat().st_dev
+    # `schedule.mounted` says that the directory was on another file system, such as NFS, when the
+    # schedule was set. If that is not mounted now, the backup would end up on the very disk whose
+    # failure it is meant to survive.
+    if schedule.mounted and not is_mounted:
+        raise BackupError(f"{directory} is on the member's own disk", "mount its file system")
+    return is_mounted
+
+
+def _remove_leftovers(directory: Path) -> None:
+    """Delete the temporary files of backups that were interrupted."""
+    for path in directory.glob(".backup.*"):
+        if path.stat().st_mtime < time.time() - _LEFTOVER_S:
+            path.unlink()
 
 
 def _is_ours(path: Path, own: Manifest, schedule: Schedule) -> bool:

@@ -116,12 +116,7 @@ class SolvePlan:
         self._image_attrs["containerimage.config"] = json.dumps(document)
 
     def set_dockerfile(self, spec: Dockerfile) -> None:
-        if spec.network not in ("default", "host", "none"):
-            raise BuildKitError(f"{spec.network} is not a network", "use default, host or none")
-        uses_host = spec.network == "default" and self._daemon.host_network
-        network = "host" if uses_host else spec.network
-        if network == "host":
-            self.allow("network.host")
+        network = self._choose_network(spec.network)
         self._epoch = spec.source_date_epoch
         default_mode = "local" if self._daemon.is_docker else ""
         options = {
@@ -141,6 +136,15 @@ class SolvePlan:
             attrs[f"context:{short}"] = self._named_context(name, source)
         self.request.frontend = "dockerfile.v0"
         self.request.frontend_attrs.update({**attrs, **self._sources(spec), **spec.attrs})
+
+    def _choose_network(self, wanted: str) -> str:
+        if wanted not in ("default", "host", "none"):
+            raise BuildKitError(f"{wanted} is not a network", "use default, host or none")
+        uses_host = wanted == "default" and self._daemon.host_network
+        network = "host" if uses_host else wanted
+        if network == "host":
+            self.allow("network.host")
+        return network
 
     def _sources(self, spec: Dockerfile) -> dict[str, str]:
         if isinstance(spec.context, str) and is_url(spec.context):
@@ -273,32 +277,38 @@ class SolvePlan:
 
     def add_caches(self, imports: Sequence[Cache], exports: Sequence[Cache]) -> None:
         for cache in exports:
-            attrs = self._cache_attrs(cache)
-            if cache.type != "inline":
-                self._require_containerd("export a cache")
-            if cache.directory:
-                if self._cache_tags:
-                    raise BuildKitError("a build can export only one local cache")
-                _check_destination(cache.directory, directory=True)
-                attrs["dest"] = self._cache_store(cache.directory, writable=True)
-                self._cache_tags.append((cache.directory, attrs.get("tag", layout.LATEST)))
-            self.request.cache.exports.add(type=cache.type, attrs=attrs)
+            self._export_cache(cache)
         for cache in imports:
-            attrs = self._cache_attrs(cache)
-            if cache.directory:
-                tag = attrs.get("tag", layout.LATEST)
-                attrs["digest"] = attrs.get("digest") or layout.find(cache.directory, tag)
-                if not attrs["digest"]:
-                    self.notices.append(f"{cache.directory} holds no cache with the tag {tag} yet")
-                    continue
-                attrs["src"] = self._cache_store(cache.directory, writable=False)
-            self.request.cache.imports.add(type=cache.type, attrs=attrs)
+            self._import_cache(cache)
         if self.request.frontend and self.request.cache.imports:
             entries = [
                 {"Type": imported.type, "Attrs": dict(imported.attrs)}
                 for imported in self.request.cache.imports
             ]
             self.request.frontend_attrs["cache-imports"] = json.dumps(entries)
+
+    def _export_cache(self, cache: Cache) -> None:
+        attrs = self._cache_attrs(cache)
+        if cache.type != "inline":
+            self._require_containerd("export a cache")
+        if cache.directory:
+            if self._cache_tags:
+                raise BuildKitError("a build can export only one local cache")
+            _check_destination(cache.directory, directory=True)
+            attrs["dest"] = self._cache_store(cache.directory, writable=True)
+            self._cache_tags.append((cache.directory, attrs.get("tag", layout.LATEST)))
+        self.request.cache.exports.add(type=cache.type, attrs=attrs)
+
+    def _import_cache(self, cache: Cache) -> None:
+        attrs = self._cache_attrs(cache)
+        if cache.directory:
+            tag = attrs.get("tag", layout.LATEST)
+            attrs["digest"] = attrs.get("digest") or layout.find(cache.directory, tag)
+            if not attrs["digest"]:
+                self.notices.append(f"{cache.directory} holds no cache with the tag {tag} yet")
+                return
+            attrs["src"] = self._cache_store(cache.directory, writable=False)
+        self.request.cache.imports.add(type=cache.type, attrs=attrs)
 
     @staticmethod
     def _cache_attrs(cache: Cache) -> dict[str, str]:

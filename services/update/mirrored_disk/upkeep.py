@@ -100,21 +100,25 @@ def _take_back(running: Array) -> None:
     for member in sorted(outside, key=lambda member: -member.events):
         is_own = any(member.array == other.array for other in in_array)
         can_rejoin = vacancies > 0 and is_own and members.may_rejoin(member, in_array)
-        if not can_rejoin:
-            continue
-        try:
-            if member.disk != mirrored_disk.primary():
-                disks.check_esp(member.disk)
-                follow_primary(member.disk)
-            running.add(member.disk)
-        except SourceError:
-            raise
-        except DISK_ERRORS as error:
-            alert(f"/dev/{member.disk} cannot rejoin the mirror: {error}")
-        else:
-            print(f"/dev/{member.disk} has rejoined the mirror, and is being rebuilt")
+        if can_rejoin and _rejoin(running, member.disk):
             in_array.append(member)
             vacancies -= 1
+
+
+def _rejoin(running: Array, name: str) -> bool:
+    """Give a disk the primary's boot files, and add it to the array. Return whether that worked."""
+    try:
+        if name != mirrored_disk.primary():
+            disks.check_esp(name)
+            follow_primary(name)
+        running.add(name)
+    except SourceError:
+        raise
+    except DISK_ERRORS as error:
+        alert(f"/dev/{name} cannot rejoin the mirror: {error}")
+        return False
+    print(f"/dev/{name} has rejoined the mirror, and is being rebuilt")
+    return True
 
 
 def note_members(running: Array) -> None:

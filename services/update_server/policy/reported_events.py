@@ -46,8 +46,15 @@ def apply(state: GroupState, change: Change, event: Event) -> None:
     # An update can lack an outcome although it is no longer under way, because the machine fell
     # silent or changed its group after the grant. Its error or its installation still counts.
     is_open = under_way or (is_about_target and _awaits_outcome(change))
-    if not is_open:
-        return
+    if is_open:
+        _apply_to_open_update(state, change, event, under_way=under_way)
+
+
+def _apply_to_open_update(
+    state: GroupState, change: Change, event: Event, *, under_way: bool
+) -> None:
+    machine = change.machine
+    kind = event.kind
     if kind is EventKind.FAILED:
         outcomes.fail(state, change, event, State.FAILED)
         return
