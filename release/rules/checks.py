@@ -152,6 +152,13 @@ def judge_check(
         return finding(Status.NOT_APPLICABLE, basis)
     if basis := having(Outcome.SKIPPED):
         return finding(Status.SKIPPED, basis)
+    return _missing(requirement, runs, previous, now)
+
+
+def _missing(
+    requirement: Requirement, runs: Iterable[Result], previous: str, now: datetime.datetime | None
+) -> Finding:
+    """Return the finding for a check without a result that counts, and say why none does."""
     stale = (run for run in runs if run.outcome is not Outcome.FAILED)
     newest = max(stale, key=lambda run: run.finished, default=None)
     detail = _why_stale(requirement, newest, previous, now) if newest else ""

@@ -44,13 +44,7 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     lines = text.removeprefix("\ufeff").splitlines()
     listed = {resolve(line) for line in lines} - {""}
     denied = {resolve(line) for line in lines if _is_denied(line)}
-    trusted_by_name = (listed - denied) & (in_base | shipped)
-    only_denies = bool(denied) and not trusted_by_name
-    if not only_denies:
-        denied |= in_base - listed  # The lines that were deleted.
-    all_others_denied = bool(in_base) and (in_base & shipped) <= denied
-    if all_others_denied:
-        denied |= shipped - listed
+    denied = _with_implied_distrust(denied, listed, in_base, shipped)
     denied_by_image = {_name(line) for line in image.splitlines() if _is_denied(line)}
     denied |= denied_by_image - listed
     denied |= set(distrust)
@@ -68,6 +62,19 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
     return CaSelection(
         "".join(f"{line}\n" for line in result), frozenset(shipped - denied), tuple(unknown)
     )
+
+
+def _with_implied_distrust(
+    denied: set[str], listed: set[str], in_base: set[str], shipped: set[str]
+) -> set[str]:
+    trusted_by_name = (listed - denied) & (in_base | shipped)
+    only_denies = bool(denied) and not trusted_by_name
+    if not only_denies:
+        denied = denied | (in_base - listed)  # The lines that were deleted.
+    all_others_denied = bool(in_base) and (in_base & shipped) <= denied
+    if all_others_denied:
+        denied = denied | (shipped - listed)
+    return denied
 
 
 def _name(line: str) -> str:

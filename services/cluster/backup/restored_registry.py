@@ -56,19 +56,8 @@ async def prepare(
     workers_to_refresh = []
     if address not in state.trust.members:
         # Step 2: give the workers time to learn the address.
-        lease = await store.grant(grace) if grace else 0
-        puts = []
-        registrations, _ = await store.read("machines/")
-        for item in registrations:
-            # An enrollment is the CA's record of a machine, with its role and address.
-            enrollment = active.get(item.key.removeprefix("machines/"))
-            if enrollment and enrollment.role == WORKER and item.value:
-                workers_to_refresh.append(enrollment.address)
-                unchanged = Guard(item.key, revision=item.revision)
-                placeholder = (item.key, _awaited(item.value))
-                puts.append(Change(guards=(unchanged,), puts=(placeholder,), lease=lease))
-        if grace and puts:
-            await store.commit(puts)
+        workers = {key: record.address for key, record in active.items() if record.role == WORKER}
+        workers_to_refresh = await _keep_registered(store, workers, grace)
     # Step 3: let the agents notice the restore.
     seen_keys, _ = await store.read("seen/")
     if seen_keys:
@@ -92,6 +81,24 @@ async def prepare(
     return RestoredCluster(
         state.trust, tuple(sorted(set(others))), tuple(sorted(workers_to_refresh)), destination
     )
+
+
+async def _keep_registered(store: Store, workers: dict[str, str], grace: int) -> list[str]:
+    """Renew the `workers` (addresses by ID) that are registered, and return their addresses."""
+    lease = await store.grant(grace) if grace else 0
+    addresses = []
+    puts = []
+    registrations, _ = await store.read("machines/")
+    for item in registrations:
+        machine_id = item.key.removeprefix("machines/")
+        if machine_id in workers and item.value:
+            addresses.append(workers[machine_id])
+            unchanged = Guard(item.key, revision=item.revision)
+            placeholder = (item.key, _awaited(item.value))
+            puts.append(Change(guards=(unchanged,), puts=(placeholder,), lease=lease))
+    if grace and puts:
+        await store.commit(puts)
+    return addresses
 
 
 def _awaited(registration: bytes) -> bytes:

@@ -50,6 +50,17 @@ def of_cluster(
     members: Sequence[str], machines: Mapping[str, MachineFacts], cluster: ClusterFacts
 ) -> Iterator[str]:
     """Yield the differences between the machines that the owner has named and the real cluster."""
+    yield from _of_etcd_members(members, machines, cluster)
+    # `fleetctl secure` enables authentication only after every member has the CA. So if it is
+    # enabled while a member lacks the CA, the owner has enabled it, for users with passwords.
+    if cluster.has_auth and not all(machines[host].origin for host in members):
+        yield "etcd's authentication is enabled, and its passwords would stop working: disable it"
+    yield from _of_fleet_machines(machines, cluster)
+
+
+def _of_etcd_members(
+    members: Sequence[str], machines: Mapping[str, MachineFacts], cluster: ClusterFacts
+) -> Iterator[str]:
     host_by_etcd_id = {machines[host].etcd_id: host for host in members}
     for member_id, host in host_by_etcd_id.items():
         if member_id not in cluster.members:
@@ -65,10 +76,11 @@ def of_cluster(
             )
         elif member_id in cluster.learners:
             yield f"{host} is a learner: run `etcdctl member promote {int(member_id):x}`"
-    # `fleetctl secure` enables authentication only after every member has the CA. So if it is
-    # enabled while a member lacks the CA, the owner has enabled it, for users with passwords.
-    if cluster.has_auth and not all(machines[host].origin for host in members):
-        yield "etcd's authentication is enabled, and its passwords would stop working: disable it"
+
+
+def _of_fleet_machines(
+    machines: Mapping[str, MachineFacts], cluster: ClusterFacts
+) -> Iterator[str]:
     host_by_machine_id = {facts.machine_id: host for host, facts in machines.items()}
     for machine_id, host in host_by_machine_id.items():
         if machine_id not in cluster.machines:

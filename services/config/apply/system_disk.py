@@ -1,4 +1,7 @@
-"""Decides how a config may partition the system disk: it can grow STATE, and add behind it."""
+"""Decides how a config may partition the system disk: it can grow STATE, and add behind it.
+
+STATE is the image's last partition, which holds /etc, /var and /home.
+"""
 
 from __future__ import annotations
 
@@ -55,22 +58,34 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
     if names[STATE_NUMBER - 1 : STATE_NUMBER] != ["STATE"]:
         refusals.append(f"{disk.device} is the system disk and cannot be repartitioned")
         return None, replace(disk, partitions=())
-    start_mib, size_mib = (
-        int(str(volume.partitions[STATE_NUMBER - 1][key])) * volume.sector_size // _MIB
-        for key in ("start", "size")
-    )
+    start_mib, size_mib = _extent_of_state(volume)
     # Without a size of its own, STATE extends to the first added partition.
     offsets_mib = [part.start - start_mib for part in added if part.exists and part.start]
     wanted_mib = state.size if state and state.size else min(offsets_mib, default=size_mib)
     state_is_last = len(names) == STATE_NUMBER
-    if state_is_last and wanted_mib < size_mib:
-        reasons.append(f"STATE has {size_mib} MiB and cannot shrink; provision a new installation")
-    added_mib = sum(part.size or 1 for part in added if part.exists)
-    needed_mib = start_mib + wanted_mib + added_mib + _MARGIN_MIB
-    if state_is_last and volume.size and needed_mib * _MIB > volume.size:
-        reasons.append(f"it has {mebibytes(volume.size)}, and the partitions need {needed_mib} MiB")
+    if state_is_last:
+        reasons += _size_problems(volume, wanted_mib, added)
     refusals += [f"{disk.device} is the system disk: {reason}" for reason in reasons]
     return (wanted_mib if wanted_mib > size_mib else None), replace(disk, partitions=tuple(added))
+
+
+def _extent_of_state(volume: Volume) -> tuple[int, int]:
+    """Return the start and the size of STATE, in MiB."""
+    start_mib, size_mib = (
+        int(str(volume.partitions[STATE_NUMBER - 1][key])) * volume.sector_size // _MIB
+        for key in ("start", "size")
+    )
+    return start_mib, size_mib
+
+
+def _size_problems(volume: Volume, wanted_mib: int, added: list[Partition]) -> Iterator[str]:
+    start_mib, size_mib = _extent_of_state(volume)
+    if wanted_mib < size_mib:
+        yield f"STATE has {size_mib} MiB and cannot shrink; provision a new installation"
+    added_mib = sum(part.size or 1 for part in added if part.exists)
+    needed_mib = start_mib + wanted_mib + added_mib + _MARGIN_MIB
+    if volume.size and needed_mib * _MIB > volume.size:
+        yield f"it has {mebibytes(volume.size)}, and the partitions need {needed_mib} MiB"
 
 
 def _split(disk: Disk) -> tuple[Partition | None, list[Partition]]:

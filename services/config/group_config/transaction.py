@@ -32,7 +32,7 @@ from dataclasses import asdict, dataclass, replace
 from services.config import addresses, downloads, foreign_networks, sources, userdata
 from services.config.apply import once
 from services.config.apply.steps import Run
-from services.config.desired import Context, DesiredState, Instance, Level, Script
+from services.config.desired import Context, DesiredState, Finding, Instance, Level, Script
 from services.config.errors import ConfigError
 from services.config.group_config import (
     accounts,
@@ -171,14 +171,9 @@ class _Transaction:
             watch.settle()
         self._new.notes += health.check_again(self._system, before)
         if self._in_cluster:
-            health.contact(self._system, as_member=self._undo.was_member)
-            if lost := health.lost_paths(self._system, self._undo.reachable):
-                raise ConfigError(f"the config cuts the machine off: {'; '.join(lost)}")
+            self._require_contact()
         self._new.notes += watch.check()
-        self._new.notes = list(dict.fromkeys(map(redact, self._new.notes)))
-        problems = self._renderer.problems
-        self._store.save_template_problems([*problems.messages.values()], retry=problems.retry)
-        self._store.commit(self._new)
+        self._commit()
 
     def fail(self, error: Exception) -> None:
         """Revert, and store the reason."""
@@ -199,6 +194,17 @@ class _Transaction:
             self._store.save_result(Result(self._undo.serial, "failed", reason))
         revert.finish(self._store, self._system, reason=reason)
 
+    def _require_contact(self) -> None:
+        health.contact(self._system, as_member=self._undo.was_member)
+        if lost := health.lost_paths(self._system, self._undo.reachable):
+            raise ConfigError(f"the config cuts the machine off: {'; '.join(lost)}")
+
+    def _commit(self) -> None:
+        self._new.notes = list(dict.fromkeys(map(redact, self._new.notes)))
+        problems = self._renderer.problems
+        self._store.save_template_problems([*problems.messages.values()], retry=problems.retry)
+        self._store.commit(self._new)
+
     def _parse(self) -> list[_Layer]:
         """Parse the requested layers, and note in `_new` the addresses that they use."""
         known = self._system.addresses()
@@ -212,21 +218,12 @@ class _Transaction:
             data = self._store.text(layer)
             parsed = layers.parse(data, context, self._fetch)
             if parsed.errors or parsed.desired is None:
-                # The reason goes to the cluster, and a parser's message may quote a secret from the
-                # config. So the reason normally gives only the line of the first error. But if a
-                # setting is refused because it can erase disks, that error is reported with its
-                # text, which is fixed and has no secret.
-                first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
-                is_about_disks = rules.DISKS in first.text
-                how = first.text if is_about_disks else "`strakectl config check` says why"
-                raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
+                raise _refusal(layer["group"], parsed.errors)
             decoded = userdata.decode(data)
-            # Note the variables such as $private_ipv4 that the config uses. An Ignition config,
-            # which is `first_boot_only`, has no such variables.
+            # An Ignition config, which is `first_boot_only`, has no variables.
             if not parsed.desired.first_boot_only:
-                for name in addresses.NAMES:
-                    if any(f"${name}" in part.text for part in (decoded, *decoded.parts)):
-                        self._new.addresses[name] = known.get(name, "")
+                texts = [part.text for part in (decoded, *decoded.parts)]
+                self._new.addresses |= {name: known.get(name, "") for name in _variables_in(texts)}
             is_new = (layer["group"], layer["digest"]) not in running
             result.append(_Layer(layer["group"], parsed.desired, is_new))
             self._new.notes += (remark.text for remark in rules.remarks(parsed.desired) if is_new)
@@ -403,15 +400,9 @@ class _Transaction:
         self._add_to_baseline(
             (*named, *wanted_units.commands, *changed, *old.original_units), before
         )
-        # Add the units that those units start, such as the service of a timer or a socket.
-        triggered = (state.get("Triggers", "").split() for state in list(before.units.values()))
-        self._add_to_baseline([name for names in triggered for name in names], before)
+        self._add_to_baseline(_triggered_units(before), before)
         gone = [name for name in changed if not files.exists(name) or files.is_masked(name)]
-        units_of_new_layers = (
-            unit for layer in parsed if layer.is_new for unit in layer.desired.units
-        )
-        # A unit's `command:` runs only if its own layer is new, and not whenever any layer changes.
-        commanded = {files.real_name(unit.name) for unit in units_of_new_layers if unit.command}
+        commanded = _commanded_units(parsed, files)
         actions = units.actions(old, wanted_units, changed, gone, commanded, before.units)
         new.running = wanted_units.running
         new.stopped = wanted_units.stopped
@@ -503,3 +494,31 @@ class _Transaction:
                     raise ConfigError(f"{name} does not exist")
                 problem = problems.get(name, f"cannot {verb} {name}: systemctl {failure}")
                 raise ConfigError(f"{problem}: see `journalctl -u {name}`")
+
+
+def _refusal(group: str, errors: Iterable[Finding]) -> ConfigError:
+    """Return the error for a config that cannot be parsed.
+
+    The reason goes to the cluster, and a parser's message may quote a secret from the config. So
+    the reason normally gives only the line of the first error. But if a setting is refused because
+    it can erase disks, that error is reported with its text, which is fixed and has no secret.
+    """
+    first = min(errors, key=lambda finding: rules.DISKS not in finding.text)
+    how = first.text if rules.DISKS in first.text else "`strakectl config check` says why"
+    return ConfigError(f"{group} is refused at line {first.line}: {how}")
+
+
+def _variables_in(texts: Sequence[str]) -> list[str]:
+    """Return the names of the address variables, such as $private_ipv4, that the texts use."""
+    return [name for name in addresses.NAMES if any(f"${name}" in text for text in texts)]
+
+
+def _triggered_units(before: health.Baseline) -> list[str]:
+    """Return the units that those of a baseline start, such as the service of a timer."""
+    return [name for state in before.units.values() for name in state.get("Triggers", "").split()]
+
+
+def _commanded_units(parsed: Sequence[_Layer], files: UnitFiles) -> set[str]:
+    """Return the units whose `command:` runs now, which it does only if their own layer is new."""
+    of_new_layers = (unit for layer in parsed if layer.is_new for unit in layer.desired.units)
+    return {files.real_name(unit.name) for unit in of_new_layers if unit.command}

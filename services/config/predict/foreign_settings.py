@@ -57,6 +57,10 @@ def why_unread(path: str, setup: ProvisionedMachine) -> str:
     if path.startswith("/etc/binfmt.d/"):
         is_started = "systemd-binfmt" in setup.everything + " ".join(setup.intent.started)
         return "" if is_started else "add Wants=systemd-binfmt.service to a unit that needs it"
+    return _why_misplaced(path, setup)
+
+
+def _why_misplaced(path: str, setup: ProvisionedMachine) -> str:
     for pattern, reason in _PLACES.items():
         if re.fullmatch(pattern, path):
             return "" if _is_named(path, setup) else reason
@@ -77,13 +81,17 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             )
     for path, text in setup.texts.items():
         if path in (_FIREWALL, _FEDORA_FIREWALL):
-            for included in _includes(text):
-                if not re.search(r"[*?[]", included) and setup.lacks(included):
-                    message = f"nftables.service loads no rules: {included} does not exist"
-                    yield about_file(path, message, included)
+            yield from _missing_includes(path, text, setup)
         elif re.search(r"/sshd?@?\.service\.d/", path) and "ExecStart=" not in text:
             for variable in re.finditer(r"\b(OPTIONS|SSHD_OPTS)=", text):
                 yield about_file(path, f"{variable[1]} has no effect: {_SSHD}", variable[1])
+
+
+def _missing_includes(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    for included in _includes(text):
+        if not re.search(r"[*?[]", included) and setup.lacks(included):
+            message = f"nftables.service loads no rules: {included} does not exist"
+            yield about_file(path, message, included)
 
 
 def _includes(text: str) -> list[str]:

@@ -22,6 +22,11 @@ _CAN_CHANGE = "a name that can change between boots: use one in /dev/disk/by-id 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's mounts."""
+    yield from _unit_problems(setup)
+    yield from _fstab_problems(setup)
+
+
+def _unit_problems(setup: ProvisionedMachine) -> Iterator[Notice]:
     for file in units.own_files(setup):
         stem, _, kind = file.unit.rpartition(".")
         if kind not in ("mount", "automount", "swap"):
@@ -39,6 +44,9 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             if stem != expected:
                 text = f"{file.unit} fails: for Where={where}, it must be named {expected}.{kind}"
                 yield file.notice(text, "Where")
+
+
+def _fstab_problems(setup: ProvisionedMachine) -> Iterator[Notice]:
     for line in setup.texts.get(FSTAB, "").split("\n"):
         # Pad the fields, so that a comment or a short line gives empty strings.
         what, where, kind, options, *_ = [*line.partition("#")[0].split(), "", "", "", ""]

@@ -49,17 +49,9 @@ class Scope(NamedTuple):
 
 def find_scope(client: Client, request: DeployRequest) -> Scope:
     """Survey the hosts. This changes nothing. Raises StrakeError."""
-    if any(instance.on == FLEET for instance in request.description.instances):
-        raise Invalid("the file is the result of a deployment with fleet", "pass --fleet")
-    if both := set(request.hosts) & set(request.abandoned):
-        raise Invalid(f"{min(both)} is both abandoned and among the hosts")
+    _check_request(request)
     survey = Survey(client)
-    listed = {
-        instance.id: parse_host(instance.on)
-        for instance in request.description.instances
-        if instance.on
-    }
-    listed = {name: host for name, host in listed.items() if host not in request.abandoned}
+    listed = _listed_hosts(request)
     named = survey.reach(request.hosts or list(listed.values()) or [LOCAL])
     all_records, alive = _all_records(survey)
     name = records.find_name(
@@ -76,23 +68,50 @@ def find_scope(client: Client, request: DeployRequest) -> Scope:
     sites = _sites(request, record, named, lost, has_hosts=bool(request.hosts or listed))
     installed = {container for machine in survey.machines.values() for container in machine.names}
     wanted = request.target(record, installed)
-    listed_machines = {} if request.rollback else _listed_machines(survey, listed, stored, request)
+    listed_machines = {}
     if not request.rollback:
-        instances = (
-            replace(instance, on=listed_machines.get(instance.id, ""))
-            for instance in wanted.instances
-        )
-        wanted = replace(wanted, instances=tuple(instances))
+        listed_machines = _listed_machines(survey, listed, stored, request)
+        wanted = _placed(wanted, listed_machines)
+    moves = _moves(survey, request, sites)
+    record = replace(record, claims=stored.claims | _taken_over(survey, name, listed_machines))
+    warnings = _abandoned(stored, lost)
+    sites = list(dict.fromkeys([*sites, *moves.values()]))
+    return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)
+
+
+def _check_request(request: DeployRequest) -> None:
+    if any(instance.on == FLEET for instance in request.description.instances):
+        raise Invalid("the file is the result of a deployment with fleet", "pass --fleet")
+    if both := set(request.hosts) & set(request.abandoned):
+        raise Invalid(f"{min(both)} is both abandoned and among the hosts")
+
+
+def _listed_hosts(request: DeployRequest) -> dict[str, Host]:
+    """Return the host that the file names for each instance, unless it is abandoned."""
+    listed = {
+        instance.id: parse_host(instance.on)
+        for instance in request.description.instances
+        if instance.on
+    }
+    return {name: host for name, host in listed.items() if host not in request.abandoned}
+
+
+def _placed(wanted: Description, machine_ids: Mapping[str, str]) -> Description:
+    instances = (
+        replace(instance, on=machine_ids.get(instance.id, "")) for instance in wanted.instances
+    )
+    return replace(wanted, instances=tuple(instances))
+
+
+def _moves(survey: Survey, request: DeployRequest, sites: Collection[str]) -> dict[str, str]:
+    """Reach the hosts that `--move` names, and return their machine IDs by instance."""
     moves = {moved: survey.reach([host])[0].id for moved, host in request.moves.items()}
     outside = [machine_id for machine_id in moves.values() if machine_id not in sites]
     if request.hosts and outside:
         raise Invalid(
             f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
         )
-    record = replace(record, claims=stored.claims | _taken_over(survey, name, listed_machines))
-    warnings = _abandoned(stored, lost)
-    sites = list(dict.fromkeys([*sites, *moves.values()]))
-    return Scope(survey, stored, record, wanted, sites, moves, warnings, lost)
+    return moves
 
 
 def _sites(
@@ -268,24 +287,7 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
     - `adopted`: the file lists the container, and it exists on the listed host. If it belongs to
       another deployment, this raises Conflict.
     """
-    copies = (machine.record(name) for machine in survey.machines.values())
-    recorded = {
-        (on, container)
-        for copy in copies
-        if copy
-        for on, container in copy.containers
-        if on in survey.machines
-    }
-    # An old copy may list a web-1 that has long been deleted, while another deployment now has a
-    # web-1 on that host. That container is not taken over.
-    recorded -= {
-        (on, container)
-        for machine_id, machine in survey.machines.items()
-        for other in readable_records(machine)
-        if other.name != name
-        for on, container in other.containers
-        if on == machine_id
-    }
+    recorded = _recorded_containers(survey, name)
     adopted = {
         (on, container)
         for container, on in listed.items()
@@ -297,3 +299,24 @@ def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tup
             _, container_name = min(shared)
             raise Conflict(f"{container_name} belongs to the deployment {other.name}")
     return recorded | adopted
+
+
+def _recorded_containers(survey: Survey, name: str) -> set[tuple[str, str]]:
+    copies = (machine.record(name) for machine in survey.machines.values())
+    recorded = {
+        (on, container)
+        for copy in copies
+        if copy
+        for on, container in copy.containers
+        if on in survey.machines
+    }
+    # An old copy may list a web-1 that has long been deleted, while another deployment now has a
+    # web-1 on that host. That container is not taken over.
+    return recorded - {
+        (on, container)
+        for machine_id, machine in survey.machines.items()
+        for other in readable_records(machine)
+        if other.name != name
+        for on, container in other.containers
+        if on == machine_id
+    }

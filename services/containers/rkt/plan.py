@@ -2,6 +2,7 @@
 
 Each app is a container. Several apps share the namespaces of one more container that only waits.
 Containers stay in the cgroup of the unit that runs rkt, so its limits and its KillMode= apply.
+A `fly` pod is privileged, and uses the host's network and process IDs.
 """
 
 from __future__ import annotations
@@ -219,6 +220,27 @@ def _mounts(
 ) -> list[str]:
     """Return the flags for an app's mounts, and add the empty volumes that it implies."""
     declared = {_absolute(point.path): point for point in app.mount_points}
+    podman_flags = []
+    for target, name in _volumes_by_path(pod, given, image, app).items():
+        volume = volumes.setdefault(name, Volume(name))
+        read_only = volume.read_only
+        if read_only is None:
+            read_only = target in declared and declared[target].read_only
+        if volume.source in context.devices:
+            podman_flags.append(f"--device={volume.source}:{target}:{'r' if read_only else 'rw'}")
+        else:
+            source = volume.source or context.directory / "volumes" / name
+            fields = ["type=bind", f"source={source}", f"target={target}"]
+            fields += _bind_options(pod, volume, read_only=read_only)
+            podman_flags.append(f"--mount={','.join(map(_csv_field, fields))}")
+    return podman_flags
+
+
+def _volumes_by_path(
+    pod: PodOptions, given: AppOptions, image: Image, app: manifest.App
+) -> dict[str, str]:
+    """Return the name of the volume at each path: the image's mount points, and then `--mount`."""
+    declared = {_absolute(point.path): point for point in app.mount_points}
     # podman itself makes a volume for each VOLUME of a Docker image, with the image's files in it.
     targets = {
         path: point.name
@@ -232,22 +254,14 @@ def _mounts(
                 f"add --volume={point.name},kind=host,source=/PATH",
             )
         targets[_absolute(point.path)] = point.name
-    podman_flags = []
-    for target, name in targets.items():
-        volume = volumes.setdefault(name, Volume(name))
-        read_only = volume.read_only
-        if read_only is None:
-            read_only = target in declared and declared[target].read_only
-        if volume.source in context.devices:
-            podman_flags.append(f"--device={volume.source}:{target}:{'r' if read_only else 'rw'}")
-            continue
-        source = volume.source or context.directory / "volumes" / name
-        fields = ["type=bind", f"source={source}", f"target={target}"]
-        fields += ["ro=true"] if read_only else []
-        fields += [] if volume.recursive else ["bind-nonrecursive"]
-        fields += ["bind-propagation=rshared"] if pod.fly else []
-        podman_flags.append(f"--mount={','.join(map(_csv_field, fields))}")
-    return podman_flags
+    return targets
+
+
+def _bind_options(pod: PodOptions, volume: Volume, *, read_only: bool | None) -> list[str]:
+    fields = ["ro=true"] if read_only else []
+    fields += [] if volume.recursive else ["bind-nonrecursive"]
+    fields += ["bind-propagation=rshared"] if pod.fly else []
+    return fields
 
 
 def _absolute(path: str) -> str:

@@ -144,16 +144,10 @@ class RunHistory:
             return Outcome.NOT_STARTED, self.failure or f"systemd cannot load it: {status.load}"
         if self.outcome is Outcome.NOT_STARTED:
             return self.outcome, self.cause
-        restart_note = f"systemd has restarted it {self.restarts} times"
         if status.active == "failed":
-            failure = self.failure or "it failed"
-            if started and self.outcome is Outcome.STOPPED:
-                return self.outcome, f"{failure}: {self.cause}"
-            if self.restarts > 1:
-                return Outcome.NONE, f"{failure}, and {restart_note}"
-            return Outcome.NONE, failure
+            return self._verdict_on_failure(started)
         if running and self.restarts > 1:
-            return Outcome.CRASH_LOOP, f"{self.failure or 'its program exits'}, and {restart_note}"
+            return Outcome.CRASH_LOOP, self._with_restarts(self.failure or "its program exits")
         if "auto-restart" in status.sub:
             outcome = Outcome.CRASH_LOOP if self.failure else Outcome.NONE
             return outcome, f"{self.failure or 'its program exited'}, and systemd will restart it"
@@ -164,6 +158,15 @@ class RunHistory:
         if ends:
             return Outcome.FINISHED, "it finished successfully"
         return Outcome.EXITED, "its program has exited successfully"
+
+    def _verdict_on_failure(self, started: bool) -> tuple[Outcome, str]:
+        failure = self.failure or "it failed"
+        if started and self.outcome is Outcome.STOPPED:
+            return self.outcome, f"{failure}: {self.cause}"
+        return Outcome.NONE, self._with_restarts(failure) if self.restarts > 1 else failure
+
+    def _with_restarts(self, cause: str) -> str:
+        return f"{cause}, and systemd has restarted it {self.restarts} times"
 
 
 def failed_command(setting: str, commands: Sequence[Sequence[Any]]) -> str:

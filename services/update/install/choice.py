@@ -89,20 +89,29 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     """
     target = criteria.requested or criteria.pin
     if target is not None:
-        by = "requested" if criteria.requested else "pinned"
-        if target == criteria.running and not criteria.is_development:
-            return ReleaseChoice(None, f"{target} is running, as {by}")
-        if target == criteria.next_boot_version:
-            return ReleaseChoice(None, f"{target} is staged, reboot required")
-        if criteria.requested is None and target in criteria.failed:
-            return ReleaseChoice(None, f"{target} is pinned, but was rolled back on this machine")
-        return ReleaseChoice(_require_offer(channel, target), f"{target} is {by}")
+        return _choose_named(channel, target, criteria)
     if criteria.grant is not None:
         return _choose_granted(channel, criteria.grant, criteria)
     if criteria.next_boot_version is not None and criteria.next_boot_version < criteria.running:
         return ReleaseChoice(
             None, f"rollback to {criteria.next_boot_version} is staged, reboot required"
         )
+    return _choose_newest(channel, criteria)
+
+
+def _choose_named(channel: Channel, target: Version, criteria: ReleaseCriteria) -> ReleaseChoice:
+    """Choose the requested or pinned version, unless there is nothing to install."""
+    by = "requested" if criteria.requested else "pinned"
+    if target == criteria.running and not criteria.is_development:
+        return ReleaseChoice(None, f"{target} is running, as {by}")
+    if target == criteria.next_boot_version:
+        return ReleaseChoice(None, f"{target} is staged, reboot required")
+    if criteria.requested is None and target in criteria.failed:
+        return ReleaseChoice(None, f"{target} is pinned, but was rolled back on this machine")
+    return ReleaseChoice(_require_offer(channel, target), f"{target} is {by}")
+
+
+def _choose_newest(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     newer = [
         offer
         for offer in channel.offers

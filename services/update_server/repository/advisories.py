@@ -1,4 +1,8 @@
-"""Download the repository's lists of known vulnerabilities."""
+"""Download the repository's lists of known vulnerabilities.
+
+Each list is a TUF target about one flavor of one release. Its `as_of` is the date of the feeds
+from which it was made.
+"""
 
 from __future__ import annotations
 

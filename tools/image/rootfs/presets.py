@@ -7,7 +7,7 @@ symlink, relative to the unit directory (`multi-user.target.wants/x.service`), t
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
@@ -85,25 +85,28 @@ def parse_install(texts: Iterable[str], name: str, *, is_strict: bool = True) ->
             ignored, as systemd does.
     """
     lists: dict[str, list[str]] = {key: [] for key in _KEYS}
-    for text in texts:
-        for entry in unit_file.entries(text):
-            # A line without `=` has no key. It is the section's header, which is skipped, or else
-            # is treated as an unknown key. Keys that begin with `X-` are for other programs.
-            key = entry.key or entry.line
-            if entry.section != "Install" or key.startswith(("[", "X-")):
-                continue
-            if key not in _KEYS and is_strict:
-                raise DataError(f"{name}: [Install] has an unknown key {key}")
-            if key not in _KEYS:
-                continue
-            words = entry.value.split()
+    for key, words in _assignments(texts):
+        if key in _KEYS:
             lists[key] = [*lists[key], *words] if words else []
+        elif is_strict:
+            raise DataError(f"{name}: [Install] has an unknown key {key}")
     return Install(
         wanted=tuple((kind, word) for key, kind in _DIRECTORIES.items() for word in lists[key]),
         also=tuple(lists["Also"]),
         alias=tuple(lists["Alias"]),
         default_instance=lists["DefaultInstance"][-1] if lists["DefaultInstance"] else "",
     )
+
+
+def _assignments(texts: Iterable[str]) -> Iterator[tuple[str, list[str]]]:
+    """Yield the key and the words of each line in an [Install] section."""
+    for text in texts:
+        for entry in unit_file.entries(text):
+            # A line without `=` has no key. It is the section's header, which is skipped, or else
+            # is treated as an unknown key. Keys that begin with `X-` are for other programs.
+            key = entry.key or entry.line
+            if entry.section == "Install" and not key.startswith(("[", "X-")):
+                yield key, entry.value.split()
 
 
 @dataclass(slots=True)

@@ -1,4 +1,8 @@
-"""The steps of an export."""
+"""Export the releases of a repository to an OCI registry or directory.
+
+Each file becomes a blob. The *catalog* is one more blob, which lists the files outside `targets/`
+and the filter of each channel.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -84,27 +88,7 @@ def export(
     Raises:
         StrakeError: the export failed. The tag is where it was.
     """
-    earlier_head = None if overwrite else _earlier_export(session, destination)
-    earlier_catalog = _catalog_in(destination, earlier_head) if earlier_head else None
-    earlier_channels = set(earlier_head.channels if earlier_head else ())
-    shared = earlier_channels & set(session.channel_names())
-    earlier_filters = {name: recorded(earlier_catalog, name) for name in sorted(shared)}
-    others = {
-        name: replace(earlier_filter, even_current=False)
-        for name, earlier_filter in earlier_filters.items()
-    }
-    contents = collect(session, selection, others)
-    if lost := earlier_channels - set(contents.releases):
-        raise ExportError(
-            f"{destination} has channels that the source lacks: {', '.join(sorted(lost))}", _REPLACE
-        )
-    for name, earlier_filter in earlier_filters.items():
-        if not contents.releases[name] and earlier_filter.offers(session.channel(name).offers):
-            raise ExportError(
-                f"the source was exported without any release of {name}, which {destination} has",
-                "export the source again, or pass --replace",
-            )
-
+    contents = _collect_for(session, destination, selection, overwrite=overwrite)
     files: dict[File, Chunks] = {}
     for target in contents.targets:
         file = File(f"targets/{target.location}", target.sha256, target.size)
@@ -128,16 +112,47 @@ def export(
 
     blobs = tuple({file.sha256: file for file in files}.values())
     missing = tuple(file for file in blobs if not destination.has(file))
-    if progress:
-        progress.set_total(sum(file.size for file in missing))
-    for file in missing:
-        destination.put(file, partial(_counted, files[file], progress))
+    _copy({file: files[file] for file in missing}, destination, progress)
     index = artifact.index(head, manifests)
     if not overwrite:
         _earlier_export(session, destination)  # another export may have finished meanwhile
     destination.publish(manifests, index)
     digest = f"sha256:{File.of('', index).sha256}"
     return Summary(contents.releases, contents.filters, blobs, missing, digest)
+
+
+def _collect_for(
+    session: Session, destination: Destination, selection: Selection, *, overwrite: bool
+) -> Contents:
+    """Choose the files, and refuse an export that would lose a channel of the destination."""
+    earlier_head = None if overwrite else _earlier_export(session, destination)
+    earlier_catalog = _catalog_in(destination, earlier_head) if earlier_head else None
+    earlier_channels = set(earlier_head.channels if earlier_head else ())
+    shared = earlier_channels & set(session.channel_names())
+    earlier_filters = {name: recorded(earlier_catalog, name) for name in sorted(shared)}
+    others = {
+        name: replace(earlier_filter, even_current=False)
+        for name, earlier_filter in earlier_filters.items()
+    }
+    contents = collect(session, selection, others)
+    if lost := earlier_channels - set(contents.releases):
+        raise ExportError(
+            f"{destination} has channels that the source lacks: {', '.join(sorted(lost))}", _REPLACE
+        )
+    for name, earlier_filter in earlier_filters.items():
+        if not contents.releases[name] and earlier_filter.offers(session.channel(name).offers):
+            raise ExportError(
+                f"the source was exported without any release of {name}, which {destination} has",
+                "export the source again, or pass --replace",
+            )
+    return contents
+
+
+def _copy(files: dict[File, Chunks], destination: Destination, progress: Progress | None) -> None:
+    if progress:
+        progress.set_total(sum(file.size for file in files))
+    for file, chunks in files.items():
+        destination.put(file, partial(_counted, chunks, progress))
 
 
 def _catalog_of(contents: Contents, documents: Iterable[File]) -> Catalog:

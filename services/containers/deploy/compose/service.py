@@ -17,6 +17,7 @@ import math
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from services.containers.build import spec as build_spec
@@ -203,13 +204,18 @@ def dependencies(fields: _Fields) -> Iterator[Dependency]:
         yield from (Dependency(item.text(), item) for item in value.items())
         return
     for name, entry in value.entries().items():
-        options = entry.fields(("condition", "required", "restart"))
-        condition = options["condition"].text() if "condition" in options else "service_started"
-        if condition not in ("service_started", "service_healthy", COMPLETED):
-            raise entry.error(f"the condition {condition!r} is unknown")
-        is_required = "required" not in options or options["required"].flag()
-        restarts = "restart" in options and options["restart"].flag()
-        yield Dependency(name, entry, condition, is_required, restarts)
+        yield _long_dependency(name, entry)
+
+
+def _long_dependency(name: str, entry: Value) -> Dependency:
+    """Read an entry of `depends_on` such as `db: {condition: service_healthy}`."""
+    options = entry.fields(("condition", "required", "restart"))
+    condition = options["condition"].text() if "condition" in options else "service_started"
+    if condition not in ("service_started", "service_healthy", COMPLETED):
+        raise entry.error(f"the condition {condition!r} is unknown")
+    is_required = "required" not in options or options["required"].flag()
+    restarts = "restart" in options and options["restart"].flag()
+    return Dependency(name, entry, condition, is_required, restarts)
 
 
 def network_owner(fields: _Fields, services: Mapping[str, _Fields], project: Project) -> str:
@@ -279,13 +285,9 @@ def component(
     def put(new: Mapping[str, object], place: Value) -> None:
         """Add fields that come from one place in the file, if they are valid and allowed."""
         with place.collected():
-            # A service of the same project has no more access than the file has been allowed.
-            joins_sibling = "NetworkMode" in new and "NetworkMode" in derived_fields
-            is_allowed = project.allows_host_access or joins_sibling
-            if settings.from_json(new).host_access and not is_allowed:
-                is_joining = new.get("NetworkMode", "host") != "host"
-                what = "another container's network" if is_joining else "the host"
-                raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
+            _check_host_access(
+                new, place, project, has_sibling_network="NetworkMode" in derived_fields
+            )
             translated.update({**new, **derived_fields})  # The derived fields always win.
 
     # `deploy` comes last, because it overrides other keys.
@@ -293,19 +295,10 @@ def component(
         with entry.collected():
             for new, place in _fields_of_key(key, entry):
                 put(new, place)
-    sysctls = translated.get("Sysctls", [])
-    sets_lowest_port = any(text.startswith(_LOWEST_PORT) for text in sysctls)
-    if not (translated.get("NetworkMode") or sets_lowest_port):
-        translated["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
+    _allow_low_ports(translated)
     if (container_name := fields.get("container_name")) and container_name.text():
         with container_name.collected():
-            label = NAME_LABEL + check_name(container_name.text())
-            if translated.get("Count", 1) > 1:
-                container_name.warn(
-                    "several containers cannot have this name, except in their networks"
-                )
-            elif not derived_fields["Once"]:  # A job's container is temporary, and gets no name.
-                translated["Labels"] = [*translated.get("Labels", ()), label]
+            _add_name_label(translated, container_name)
     if "HealthCheck" in translated and (timing := _health_timing(fields["healthcheck"])):
         translated["Labels"] = [*translated.get("Labels", ()), HEALTH_LABEL + timing]
     ports = _ports(fields, translated.get("NetworkMode", ""))
@@ -337,6 +330,33 @@ def component(
         filled_paths=tuple(storage.filled_paths),
         port_ranges=ports.ranges,
     )
+
+
+def _check_host_access(
+    new: Mapping[str, object], place: Value, project: Project, *, has_sibling_network: bool
+) -> None:
+    # A service of the same project has no more access than the file has been allowed.
+    joins_sibling = "NetworkMode" in new and has_sibling_network
+    is_allowed = project.allows_host_access or joins_sibling
+    if settings.from_json(new).host_access and not is_allowed:
+        is_joining = new.get("NetworkMode", "host") != "host"
+        what = "another container's network" if is_joining else "the host"
+        raise place.error(f"this gives access to {what}", file_format.HOST_ACCESS_HINT)
+
+
+def _allow_low_ports(translated: dict[str, Any]) -> None:
+    sysctls = translated.get("Sysctls", [])
+    sets_lowest_port = any(text.startswith(_LOWEST_PORT) for text in sysctls)
+    if not (translated.get("NetworkMode") or sets_lowest_port):
+        translated["Sysctls"] = [*sysctls, f"{_LOWEST_PORT}=0"]
+
+
+def _add_name_label(translated: dict[str, Any], container_name: Value) -> None:
+    label = NAME_LABEL + check_name(container_name.text())
+    if translated.get("Count", 1) > 1:
+        container_name.warn("several containers cannot have this name, except in their networks")
+    elif not translated["Once"]:  # A job's container is temporary, and gets no name.
+        translated["Labels"] = [*translated.get("Labels", ()), label]
 
 
 def _fields_of_key(key: str, value: Value) -> Iterator[tuple[dict[str, Any], Value]]:
@@ -531,14 +551,8 @@ def _environment(fields: _Fields) -> dict[str, str]:
     """Return a service's variables: those of its `env_file`s, overridden by `environment`."""
     own = fields.get("environment")
     given = _with_known_values(own) if own else {}
-    files = {}
-    for item in fields["env_file"].items() if "env_file" in fields else ():
-        options = item.fields(("path", "required", "format")) if item.is_mapping else {"path": item}
-        with item.collected():
-            name = options["path"].text() if "path" in options else ""
-            files[item.file.neighbours.path(name)] = item, options
     from_files: dict[str, str] = {}
-    for path, (item, options) in files.items():
+    for path, (item, options) in _env_files(fields).items():
         with item.collected():
             if "required" in options and not options["required"].flag() and not path.exists():
                 continue
@@ -556,6 +570,17 @@ def _environment(fields: _Fields) -> dict[str, str]:
     # no TZ at all, even if an `env_file` has one.
     named = own.pairs() if own else {}
     return {name: text for name, text in from_files.items() if name not in named} | given
+
+
+def _env_files(fields: _Fields) -> dict[Path, tuple[Value, dict[str, Value]]]:
+    """Return each entry of `env_file` with its options, by path."""
+    files = {}
+    for item in fields["env_file"].items() if "env_file" in fields else ():
+        options = item.fields(("path", "required", "format")) if item.is_mapping else {"path": item}
+        with item.collected():
+            name = options["path"].text() if "path" in options else ""
+            files[item.file.neighbours.path(name)] = item, options
+    return files
 
 
 def _build(value: Value) -> Build:
