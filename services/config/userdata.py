@@ -129,26 +129,33 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
         return _refused(reason, text.count("\n", 0, fence.end()) + 1)
     if reason := _unsupported_format(first, text):
         return _refused(reason)
-    content = _CONTENT.search(text)
-    if header := _HEADER.search(text, content.start() if content else len(text)):
-        kind = Kind.CLOUD_CONFIG
-        if first != "#cloud-config" or not text.startswith(first):
-            line = text.count("\n", 0, header.end()) + 1
-            notes.append(encodings.warning(f"{UNRECOGNISED}: line {line} is used as the header"))
-    elif not content:
-        kind = Kind.EMPTY
+    kind = _config_kind(text, notes, expected)
+    if kind is Kind.EMPTY:
         text = ""
-    elif expected:
-        kind = expected
-    else:
-        kind = _kind(text)
-        if kind is Kind.CLOUD_CONFIG:
-            notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
     if kind is Kind.CLOUD_CONFIG and "variant" in _keys(text):
         kind = Kind.BUTANE
     if kind is Kind.UNKNOWN:
         return _refused(f"{UNRECOGNISED}: the format was not recognized")
     return UserData(kind, text, tuple(notes))
+
+
+def _config_kind(text: str, notes: list[Finding], expected: Kind | None) -> Kind:
+    """Return the format that a config's header line, its MIME type or else its keys indicate."""
+    content = _CONTENT.search(text)
+    if header := _HEADER.search(text, content.start() if content else len(text)):
+        first = _first_line(text)
+        if first != "#cloud-config" or not text.startswith(first):
+            line = text.count("\n", 0, header.end()) + 1
+            notes.append(encodings.warning(f"{UNRECOGNISED}: line {line} is used as the header"))
+        return Kind.CLOUD_CONFIG
+    if not content:
+        return Kind.EMPTY
+    if expected:
+        return expected
+    kind = _kind(text)
+    if kind is Kind.CLOUD_CONFIG:
+        notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
+    return kind
 
 
 def _first_line(text: str) -> str:

@@ -23,12 +23,14 @@ def find(denials: Iterable[Denial], root: Path = Path("/")) -> dict[Denial, str]
         wanted = [denial for denial in denials if denial.device == device][-_MAX_INODES:]
         for inode, path in _search(f"{root}{top}", {denial.inode for denial in wanted}):
             name = "/" + os.path.relpath(path, root)
-            for denial in wanted:
-                # Another file may have got the inode since.
-                has_same_name = os.path.basename(denial.name) == os.path.basename(name)
-                if denial.inode == inode and has_same_name:
-                    found[denial] = name.removeprefix("/state") if "/state/var/" in name else name
+            shown = name.removeprefix("/state") if "/state/var/" in name else name
+            found |= {denial: shown for denial in wanted if _is_about(denial, inode, name)}
     return found
+
+
+def _is_about(denial: Denial, inode: int, path: str) -> bool:
+    # The name is compared too, because another file may have got the inode since.
+    return denial.inode == inode and os.path.basename(denial.name) == os.path.basename(path)
 
 
 def _disks(root: Path) -> dict[str, str]:

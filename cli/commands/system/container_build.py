@@ -135,13 +135,23 @@ def _in_caller_directory() -> Iterator[None]:
 def _outputs(options: Options) -> list[Output]:
     outputs = [flags.output(text, Path(), sys.stdout.buffer) for text in options.outputs]
     if options.push:
-        images = [output for output in outputs if output.type == "image"]
-        pushed = [replace(image, attrs={**image.attrs, "push": "true"}) for image in images]
-        outputs = [output for output in outputs if output.type != "image"] + pushed
-        if not pushed and all(output.type != "registry" for output in outputs):
-            outputs.append(Output("registry"))
+        outputs = _with_push(outputs)
     if options.load:
         outputs.append(Output("docker"))
+    _check_destinations(options, outputs)
+    return outputs
+
+
+def _with_push(outputs: list[Output]) -> list[Output]:
+    images = [output for output in outputs if output.type == "image"]
+    pushed = [replace(image, attrs={**image.attrs, "push": "true"}) for image in images]
+    outputs = [output for output in outputs if output.type != "image"] + pushed
+    if not pushed and all(output.type != "registry" for output in outputs):
+        outputs.append(Output("registry"))
+    return outputs
+
+
+def _check_destinations(options: Options, outputs: Sequence[Output]) -> None:
     to_stdout = sum(output.dest is sys.stdout.buffer for output in outputs)
     if to_stdout and (to_stdout > 1 or options.as_json or sys.stdout.isatty()):
         raise BuildKitError(
@@ -151,7 +161,6 @@ def _outputs(options: Options) -> list[Output]:
     for path in (options.iidfile, options.metadata_file):
         if path and not path.parent.is_dir():
             raise BuildKitError(f"cannot write {path}: its directory does not exist")
-    return outputs
 
 
 def _is_load(output: Output) -> bool:
@@ -209,21 +218,8 @@ def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[
 
 
 def _dockerfile(options: Options, empty: Path) -> Dockerfile:
-    context = options.context
-    file = options.file
-    text = None
-    if context == "-" and file == "-":
-        raise BuildKitError("standard input cannot be both the context and the Dockerfile")
-    if "-" in (context, file):
-        text = sys.stdin.buffer.read()
-        file = None if file == "-" else file
-        if b"\0" in text or file:
-            raise BuildKitError("standard input can be only a Dockerfile", _ARCHIVE_HINT)
-    elif file and Path(file).is_fifo():
-        text = Path(file).read_bytes()
-        file = None
-    if not is_url(context) and context != "-" and not os.path.isdir(context):
-        raise BuildKitError(f"the context {context!r} is not a directory")
+    file, text = _file_or_text(options.context, options.file)
+    location = _context_location(options.context, empty)
     args = flags.pairs("--build-arg", options.args, os.environ)
     if epoch := os.environ.get("SOURCE_DATE_EPOCH"):
         args.setdefault("SOURCE_DATE_EPOCH", epoch)
@@ -233,13 +229,6 @@ def _dockerfile(options: Options, empty: Path) -> Dockerfile:
         "ulimit": ",".join(options.ulimits),
     }
     shorthands = {"provenance": options.provenance, "sbom": options.sbom}
-    location: Path | str
-    if context == "-":
-        location = empty
-    elif is_url(context):
-        location = context
-    else:
-        location = Path(context)
     given_attrs = {name: value for name, value in attrs.items() if value}
     return Dockerfile(
         location,
@@ -258,6 +247,30 @@ def _dockerfile(options: Options, empty: Path) -> Dockerfile:
     )
 
 
+def _file_or_text(context: str, file: str | None) -> tuple[str | None, bytes | None]:
+    """Return the Dockerfile's path, or its text if that comes from standard input or a pipe."""
+    if context == "-" and file == "-":
+        raise BuildKitError("standard input cannot be both the context and the Dockerfile")
+    if "-" in (context, file):
+        text = sys.stdin.buffer.read()
+        if b"\0" in text or (file and file != "-"):
+            raise BuildKitError("standard input can be only a Dockerfile", _ARCHIVE_HINT)
+        return None, text
+    if file and Path(file).is_fifo():
+        return None, Path(file).read_bytes()
+    return file, None
+
+
+def _context_location(context: str, empty: Path) -> Path | str:
+    if context == "-":
+        return empty
+    if is_url(context):
+        return context
+    if not os.path.isdir(context):
+        raise BuildKitError(f"the context {context!r} is not a directory")
+    return Path(context)
+
+
 def _split(texts: Sequence[str]) -> list[str]:
     return [word for text in texts for word in text.split(",") if word]
 
@@ -273,26 +286,31 @@ def _on_some_daemon(
     if chosen and chosen != PRIVATE:
         with Client(chosen, tls=Tls(*tls_files) if any(tls_files) else None) as client:
             return build(client)
-    reason = ""
-    if not chosen:
+    if chosen:
+        return _on_private_daemon(options, build, reason="")
+    try:
+        client = Client(find_daemon())
+    except DaemonError as error:
+        if any(map(_is_load, outputs)):
+            raise
+        reason = f", because {error.message}"
+    else:
         try:
-            client = Client(find_daemon())
-        except DaemonError as error:
-            if any(map(_is_load, outputs)):
+            with client:
+                return build(client)
+        except MissingFeature as error:
+            # A result that stays in the running daemon cannot come from the private one.
+            if _stays_in_daemon(outputs):
                 raise
             reason = f", because {error.message}"
-        else:
-            try:
-                with client:
-                    return build(client)
-            except MissingFeature as error:
-                # A result that stays in the running daemon cannot come from the private one.
-                stays_in_daemon = not outputs or any(
-                    _is_load(output) or output.type == "image" for output in outputs
-                )
-                if stays_in_daemon:
-                    raise
-                reason = f", because {error.message}"
+    return _on_private_daemon(options, build, reason)
+
+
+def _stays_in_daemon(outputs: Sequence[Output]) -> bool:
+    return not outputs or any(_is_load(output) or output.type == "image" for output in outputs)
+
+
+def _on_private_daemon(options: Options, build: Callable[[Client], Result], reason: str) -> Result:
     with ExitStack() as stack:
         with ExitStack() as waiting:
             if not _is_quiet(options):
@@ -312,9 +330,7 @@ def _is_quiet(options: Options) -> bool:
 @contextmanager
 def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
     """Yield the display of progress. After a failure, show the output and the lines at fault."""
-    mode = "quiet" if options.quiet else options.progress
-    if mode == "auto":
-        mode = "tty" if sys.stderr.isatty() and os.environ.get("TERM") != "dumb" else "plain"
+    mode = _progress_mode(options)
     try:
         if mode == "tty":
             with TerminalProgress(Console(stderr=True)) as live:
@@ -324,11 +340,23 @@ def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
         else:
             yield _print_event if mode == "rawjson" else None
     except BuildError as error:
-        excerpt = error.location.excerpt() if error.location else []
-        if mode != "rawjson" and (error.log or excerpt):
-            separator = [""] if error.log and excerpt else []
-            _say("\n".join(("", *error.log, *separator, *excerpt)))
+        if mode != "rawjson":
+            _print_failure(error)
         raise
+
+
+def _progress_mode(options: Options) -> str:
+    mode = "quiet" if options.quiet else options.progress
+    if mode == "auto":
+        mode = "tty" if sys.stderr.isatty() and os.environ.get("TERM") != "dumb" else "plain"
+    return mode
+
+
+def _print_failure(error: BuildError) -> None:
+    excerpt = error.location.excerpt() if error.location else []
+    if error.log or excerpt:
+        separator = [""] if error.log and excerpt else []
+        _say("\n".join(("", *error.log, *separator, *excerpt)))
 
 
 def _print_event(event: Event) -> None:

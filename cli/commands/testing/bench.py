@@ -421,33 +421,17 @@ def update(
     link with 50 ms of latency, and an update check. It also updates two virtual machines: one is
     idle, and the other serves etcd writes during the update.
     """
-    is_lean = flavor == flavors.LEAN
     # An empty `parts` runs the whole benchmark.
     parts = [only] if only else []
-    if not (parts or is_lean):
+    if not parts and flavor != flavors.LEAN:
         parts = list(_UPDATE_PARTS)
     if parts and old is None and commit is None:
         given = "--only" if only else f"--flavor {flavor}"
         raise click.UsageError(f"{given} needs --old or --packages-of")
-    # What to update from: a built image (--old), a lock to build one from (--packages-of), or
-    # neither.
-    earlier: Path | lock.Lock | None = old
-    if commit is not None:
-        if old is not None:
-            raise click.UsageError("--old and --packages-of are mutually exclusive")
-        tree = WorkTree(repo_root())
-        if not tree.has_path(commit, builds.LOCK):
-            raise builds.BenchError(
-                f"there is no commit {commit} that contains {builds.LOCK}",
-                "list the commits that changed it",
-                command=f"git log -- {builds.LOCK}",
-            )
-        earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
-        if not is_lean:
-            # A lock from before the metal flavor lacks Debian's kernel package, so that is added.
-            earlier = builds.with_debians_kernel(
-                earlier, lambda: commands.open_catalogue(repo_root(), store_dir()).candidates
-            )
+    if commit is not None and old is not None:
+        raise click.UsageError("--old and --packages-of are mutually exclusive")
+    # What to update from: a built image, a lock to build one from, or neither.
+    earlier: Path | lock.Lock | None = old if commit is None else _lock_in(commit, flavor)
     target = image_target(DEFAULT_BRAND, flavor)
     new = image_dir(run_build(target).artifacts)
     brand = os.environ["STRAKE_BRAND"] if assembled_product() else DEFAULT_BRAND
@@ -605,6 +589,23 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
     _finish(rows, as_json)
 
 
+def _lock_in(commit: str, flavor: str) -> lock.Lock:
+    tree = WorkTree(repo_root())
+    if not tree.has_path(commit, builds.LOCK):
+        raise builds.BenchError(
+            f"there is no commit {commit} that contains {builds.LOCK}",
+            "list the commits that changed it",
+            command=f"git log -- {builds.LOCK}",
+        )
+    earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
+    if flavor != flavors.LEAN:
+        # A lock from before the metal flavor lacks Debian's kernel package, so that is added.
+        earlier = builds.with_debians_kernel(
+            earlier, lambda: commands.open_catalogue(repo_root(), store_dir()).candidates
+        )
+    return earlier
+
+
 def _of_flavor(row: Row, flavor: str) -> Row:
     """Prefix a row's name with its flavor, as in `metal: NAME`, except for the lean flavor.
 
@@ -645,9 +646,13 @@ def _given_options(context: click.Context) -> Iterator[str]:
         value = context.params[name]
         given = value if isinstance(value, tuple) else (value,)
         for item in given:
-            yield option.secondary_opts[0] if item is False else option.opts[0]
-            if not isinstance(item, bool):
-                yield "DIR" if isinstance(item, Path) else str(item)
+            yield from _option_words(option, item)
+
+
+def _option_words(option: click.Parameter, value: object) -> Iterator[str]:
+    yield option.secondary_opts[0] if value is False else option.opts[0]
+    if not isinstance(value, bool):
+        yield "DIR" if isinstance(value, Path) else str(value)
 
 
 def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:

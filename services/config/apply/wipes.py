@@ -1,8 +1,9 @@
 """A config's permission to wipe a device is used once.
 
 The machine remembers each entry that has wiped, and the UUID that its device got, so that the entry
-may later call the device by another name. The record is on the ESP, which a factory reset keeps. A
-machine without an ESP, such as a live system, remembers only as long as it has /var.
+may later call the device by another name. The record is on the EFI system partition (ESP),
+which a factory reset keeps. A machine without an ESP, such as a live system, remembers only as long
+as it has /var.
 """
 
 from __future__ import annotations
@@ -78,15 +79,21 @@ def erased(desired: DesiredState, machine: MachineView) -> dict[str, str]:
     for entry in wiping(desired):
         found = _probe(entry.device, desired, machine) or Volume()
         if isinstance(entry, Disk) and not entry.wipe:
-            if not found.partitions:  # They are unknown on a workstation.
-                names = (part.number or part.label for part in entry.partitions if part.replace)
-                contents |= {f"partition {name} of {entry.device}": "" for name in names}
-            for number, label in disks.replaced(entry, found):
-                contents[f"partition {number} of {entry.device}"] = f"data labelled {label!r}"
+            contents |= _erased_partitions(entry, found)
         elif found.kind and not found.system:
             contents[entry.device] = f"{found.kind} {found.label!r}"
         elif not found.system:
             contents[entry.device] = "partitions" if found.partitions else ""
+    return contents
+
+
+def _erased_partitions(disk: Disk, found: Volume) -> dict[str, str]:
+    contents: dict[str, str] = {}
+    if not found.partitions:  # They are unknown on a workstation.
+        names = (part.number or part.label for part in disk.partitions if part.replace)
+        contents |= {f"partition {name} of {disk.device}": "" for name in names}
+    for number, label in disks.replaced(disk, found):
+        contents[f"partition {number} of {disk.device}"] = f"data labelled {label!r}"
     return contents
 
 

@@ -2,6 +2,7 @@
 
 podman refuses every pull if two files define the same scope, so gear's file never repeats a scope
 of another file. A setting that a scope lacks is inherited from the scopes that contain it.
+A *scope* is a prefix of image names, and a *lookaside* is the URL of its GPG signatures.
 """
 
 from __future__ import annotations
@@ -75,19 +76,26 @@ def render(sections: Sections, sigstore: Iterable[str], gpg: Mapping[str, str]) 
     }
     ours: dict[str, dict[str, Any]] = {}
     for prefix, url in gpg.items():
-        if prefix not in others:
-            if not url and prefix in sections:
-                url = sections[prefix].lookaside
-            if url:
-                ours[prefix] = {"lookaside": url}
-        elif url and url != others[prefix].lookaside:
-            raise _defined_elsewhere(prefix, others[prefix], f"lookaside: {url}")
+        if own_url := _own_lookaside(sections, prefix, url):
+            ours[prefix] = {"lookaside": own_url}
     for prefix in sigstore:
         if scope := _scope_for_attachments(others, prefix):
             ours.setdefault(scope, {})[_ATTACHMENTS] = True
     document = {_DEFAULT: ours.pop(_DEFAULT, None), "docker": ours}
     document = {name: value for name, value in document.items() if value}
     return _HEADER + yaml.safe_dump(document) if document else ""
+
+
+def _own_lookaside(sections: Sections, prefix: str, url: str) -> str:
+    """Return the URL that gear's file sets for a prefix, if any. Raises Conflict."""
+    section = sections.get(prefix)
+    if section is None:
+        return url
+    if section.file.name == OUR_FILE:
+        return url or section.lookaside
+    if url and url != section.lookaside:
+        raise _defined_elsewhere(prefix, section, f"lookaside: {url}")
+    return ""
 
 
 def _scope_for_attachments(others: Sections, prefix: str) -> str | None:

@@ -1,4 +1,7 @@
-"""`fleetctl drain`, which states the goal and shows how the engine gets on with it."""
+"""`fleetctl drain`, which states the goal and shows how the engine gets on with it.
+
+A *cordoned* machine gets no new units. A drain cordons a machine, and moves its units away.
+"""
 
 from __future__ import annotations
 
@@ -96,10 +99,7 @@ class _Display:
         progress_at = 0.0
         while True:
             still_here = {unit["name"] for unit in goal.units}
-            for name in [name for name in self._leaving if name not in still_here]:
-                if self._has_arrived(name, deadline.attempts - progress_at):
-                    del self._leaving[name]
-                    progress_at = deadline.attempts
+            progress_at = self._drop_arrived(still_here, deadline, progress_at)
             pending = [unit["name"] for unit in goal.under_way]
             pending += [name for name in self._leaving if name not in still_here]
             if not pending:
@@ -108,13 +108,22 @@ class _Display:
                 self._say_why(goal.under_way)
             if not deadline.pause():
                 self._say_why(goal.under_way)
-                others = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
-                raise FleetError(f"timed out while waiting for {pending[0]}{others}")
+                raise _timed_out(pending)
             goal.refresh()
             self._announce(goal)
         goals = dict.fromkeys(self._restarted, ExpectedState())
         self._client.cache.invalidate()
         waiting.for_goals(self._client, wait_of(self._flags), goals)
+
+    def _drop_arrived(
+        self, still_here: Collection[str], deadline: waiting.Deadline, progress_at: float
+    ) -> float:
+        """Forget the units that have arrived, and return the attempt of the last progress."""
+        for name in [name for name in self._leaving if name not in still_here]:
+            if self._has_arrived(name, deadline.attempts - progress_at):
+                del self._leaving[name]
+                progress_at = deadline.attempts
+        return progress_at
 
     def _has_arrived(self, name: str, attempts: float) -> bool:
         """Return whether the drain can stop waiting for a unit that has left this machine.
@@ -171,3 +180,8 @@ class _Display:
         if message not in self._shown:
             self._shown.add(message)
             print(message, file=sys.stderr)
+
+
+def _timed_out(pending: list[str]) -> FleetError:
+    others = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
+    return FleetError(f"timed out while waiting for {pending[0]}{others}")

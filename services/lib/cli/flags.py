@@ -177,14 +177,7 @@ def parse(
         except ValueError as error:
             raise FlagError(f"{_invalid(flag, text, spelling, dialect)}: {error}") from None
         origins[flag.name] = f"--{flag.name}"
-    for flag in declared.values():
-        if flag.name not in given and (text := (environment or {}).get(flag.variable, "")):
-            try:
-                _store(given, flag, text)
-            except ValueError as error:
-                message = f"invalid value {quote_text(text)} for {flag.variable}: {error}"
-                raise FlagError(message) from None
-            origins[flag.name] = flag.variable
+    origins |= _store_variables(given, declared.values(), environment or {})
     values = {name: given.get(name, flag.initial) for name, flag in declared.items()}
     required = (name for name, flag in declared.items() if flag.required)
     missing = tuple(f"--{name}" for name in required if values[name] in (None, "", ()))
@@ -203,12 +196,7 @@ def first_argument(
 
     Nothing is validated. An unknown flag takes the next word only if `greedy` is set, as in Cobra.
     """
-    takes_value: dict[str, bool] = {}
-    for flag in flags:
-        for name in filter(None, (flag.name, flag.short)):
-            pflag_dash = "--" if name == flag.name else "-"
-            dashes = (pflag_dash,) if dialect.pflag else ("-", "--")
-            takes_value |= {dash + name: flag.takes_value for dash in dashes}
+    takes_value = _takes_value_by_word(flags, dialect)
     index = 0
     while index < len(argv) and (word := argv[index]) != "--":
         if not is_flag(word):
@@ -217,6 +205,16 @@ def first_argument(
         unknown_takes_value = greedy and is_single_flag and "=" not in word
         index += 2 if takes_value.get(word, unknown_takes_value) else 1
     return None
+
+
+def _takes_value_by_word(flags: Iterable[Flag], dialect: Dialect) -> dict[str, bool]:
+    takes_value: dict[str, bool] = {}
+    for flag in flags:
+        for name in filter(None, (flag.name, flag.short)):
+            pflag_dash = "--" if name == flag.name else "-"
+            dashes = (pflag_dash,) if dialect.pflag else ("-", "--")
+            takes_value |= {dash + name: flag.takes_value for dash in dashes}
+    return takes_value
 
 
 def is_flag(word: str) -> bool:
@@ -230,6 +228,22 @@ def _store(given: dict[str, Any], flag: Flag, text: str) -> None:
         added = value if isinstance(value, tuple) else (value,)
         value = (*given.get(flag.name, ()), *added)
     given[flag.name] = value
+
+
+def _store_variables(
+    given: dict[str, Any], flags: Iterable[Flag], environment: Mapping[str, str]
+) -> dict[str, str]:
+    """Set the flags that are not `given` from their variables, and return those by flag."""
+    origins = {}
+    for flag in flags:
+        if flag.name not in given and (text := environment.get(flag.variable, "")):
+            try:
+                _store(given, flag, text)
+            except ValueError as error:
+                message = f"invalid value {quote_text(text)} for {flag.variable}: {error}"
+                raise FlagError(message) from None
+            origins[flag.name] = flag.variable
+    return origins
 
 
 def _invalid(flag: Flag, text: str, spelling: str, dialect: Dialect) -> str:
@@ -268,12 +282,15 @@ class _Scanner:
                 is_flag(word) and not flags_ended and (tokens := self._flags(word, argument_count))
             ):
                 yield from tokens
-            elif dialect.arguments:
+            else:
+                self._require_arguments(word)
                 argument_count += 1
                 yield Token(None, word, "--" if is_after_dashes else "")
-            else:
-                hint = f"write --FLAG={word}" if word in ("true", "false") else ""
-                raise FlagError(f"unexpected argument {quote_text(word)}", hint)
+
+    def _require_arguments(self, word: str) -> None:
+        if not self._dialect.arguments:
+            hint = f"write --FLAG={word}" if word in ("true", "false") else ""
+            raise FlagError(f"unexpected argument {quote_text(word)}", hint)
 
     def _flags(self, word: str, arguments: int) -> list[Token]:
         """Return the flags in a word, or nothing if the dialect takes it for an argument."""
@@ -290,10 +307,13 @@ class _Scanner:
             return self._shorthands(word)
         if dialect.unknown_after is not None and arguments >= dialect.unknown_after:
             return []
+        raise self._unknown(word, name, shown)
+
+    def _unknown(self, word: str, name: str, shown: str) -> FlagError:
         if not name or name.startswith("-"):
-            raise FlagError(f"bad flag syntax: {word}")
-        problem = "unknown flag" if dialect.pflag else "flag provided but not defined"
-        raise UnknownFlagError(f"{problem}: {shown}", name)
+            return FlagError(f"bad flag syntax: {word}")
+        problem = "unknown flag" if self._dialect.pflag else "flag provided but not defined"
+        return UnknownFlagError(f"{problem}: {shown}", name)
 
     def _is_combination(self, word: str) -> bool:
         """Return whether all letters are shorthands, up to the first that takes a value."""

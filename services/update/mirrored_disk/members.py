@@ -1,7 +1,7 @@
 """Decide from their superblocks which members of the array have the newest data. It does no I/O.
 
-md counts *events* in the superblock of each member that it writes. A member that was absent for a
-write has a lower count, and the others have recorded that its role is vacant.
+md, Linux's software RAID, counts *events* in the superblock of each member that it writes. A member
+that was absent for a write has a lower count, and the others have recorded that its role is vacant.
 
 A stale member that is alone cannot know that it is stale. So while the array lacks a disk, the
 firmware keeps a `Survivor`, which no change of disks takes away.
@@ -70,12 +70,7 @@ def select(members: Sequence[Member], survivor: Survivor | None) -> Selection:
     # If two members have each run without the other, the one that the firmware names wins.
     if surviving_member and _have_diverged(surviving_member, newest):
         newest = surviving_member
-    by_role = {newest.role: newest}
-    for member in rebuilt:
-        # A power cut can come between the writes of two superblocks.
-        is_recent = newest.events - 1 <= member.events <= newest.events
-        if is_recent and member.role in newest.active and newest.role in member.active:
-            by_role.setdefault(member.role, member)
+    current = _in_step_with(newest, rebuilt)
     unbuilt_events = [member.events for member in members if member.role is None]
     being_rebuilt = sum(events >= newest.events - 1 for events in unbuilt_events)
     # The count of a member that was being rebuilt proves that its source has got that far.
@@ -83,10 +78,21 @@ def select(members: Sequence[Member], survivor: Survivor | None) -> Selection:
         [survivor.events if survivor else 0, *(events - 1 for events in unbuilt_events)]
     )
     return Selection(
-        tuple(by_role.values()),
-        is_complete=len(by_role) + being_rebuilt >= len(newest.active),
+        current,
+        is_complete=len(current) + being_rebuilt >= len(newest.active),
         is_outdated=surviving_member is None and newest.events < proven_events,
     )
+
+
+def _in_step_with(newest: Member, rebuilt: Sequence[Member]) -> tuple[Member, ...]:
+    """Return `newest`, and for each other role the first member that has missed no write."""
+    by_role = {newest.role: newest}
+    for member in rebuilt:
+        # A power cut can come between the writes of two superblocks.
+        is_recent = newest.events - 1 <= member.events <= newest.events
+        if is_recent and member.role in newest.active and newest.role in member.active:
+            by_role.setdefault(member.role, member)
+    return tuple(by_role.values())
 
 
 def may_rejoin(member: Member, in_array: Sequence[Member]) -> bool:

@@ -67,14 +67,7 @@ def handle(
         reported_events.apply(state, change, event)
     if report.version and report.version != machine.version:
         version_changes.apply(state, change, report, known.last_seen if known else now)
-    if known and known.installed_in is not None and _booted_old_version(change, known, report):
-        outcomes.infer_rollback(
-            state, change, machine.target, "the machine booted its old version again"
-        )
-    if report.failed and (missed := _missed_rollback(state, machine, report)):
-        outcomes.infer_rollback(
-            state, change, missed, "the machine says that it rolled the version back"
-        )
+    _infer_rollbacks(state, change, known, report)
     if machine.ordered_version and (why := futile_order(state, machine, report)):
         end_order(change, why)
     if report.check:
@@ -137,6 +130,15 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
         _move_to_group(change, report.group_id)
     elif machine.state is State.GONE:
         change.enter(State.IDLE)
+    _note_clones(change, report, now)
+    machine.last_seen = now
+    _take_attributes(machine, report)
+    return change
+
+
+def _note_clones(change: Change, report: Report, now: float) -> None:
+    """Note, or stop suspecting, that several machines share this one's ID."""
+    machine = change.machine
     if machine.shared_at is not None and now - machine.shared_at > clones.SUSPECTED_FOR:
         machine.shared_at = None
     if sign := clones.observe(machine, report, now):
@@ -144,7 +146,9 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
             change.alarms.append(change.log(Event(EventKind.SHARED_ID, detail=sign)))
         machine.shared_at = now
         change.clones = sign
-    machine.last_seen = now
+
+
+def _take_attributes(machine: MachineRecord, report: Report) -> None:
     machine.address = report.address
     # Requests with only an event often leave out these attributes.
     machine.alias = report.alias or machine.alias
@@ -156,7 +160,6 @@ def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
         machine.pin = report.pin
     # A check that names no zone clears the zone, but a request with only events keeps it.
     machine.zone = machine.assigned_zone or report.zone or ("" if report.check else machine.zone)
-    return change
 
 
 def _move_to_group(change: Change, group_id: str) -> None:
@@ -187,6 +190,20 @@ def _limit_timeline(change: Change) -> None:
             machine.logged += 1
             kept.append(event)
     change.events = kept
+
+
+def _infer_rollbacks(
+    state: GroupState, change: Change, known: MachineRecord | None, report: Report
+) -> None:
+    machine = change.machine
+    if known and known.installed_in is not None and _booted_old_version(change, known, report):
+        outcomes.infer_rollback(
+            state, change, machine.target, "the machine booted its old version again"
+        )
+    if report.failed and (missed := _missed_rollback(state, machine, report)):
+        outcomes.infer_rollback(
+            state, change, missed, "the machine says that it rolled the version back"
+        )
 
 
 def _booted_old_version(change: Change, known: MachineRecord, report: Report) -> bool:

@@ -62,19 +62,27 @@ def for_vendor(
     cache = content(tree, linker_cache.CACHE) if linker_cache.CACHE in tree else b""
     kept: list[Violation] = []
     for violation in elf_report.violations:
-        # The text of a violation of the rule "needed" has the library as its second word.
-        library = violation.what.split()[1].rstrip(",") if violation.rule == "needed" else ""
+        library = _needed_library(violation)
         if library and (library in on_state or f"/{library}\0".encode() in cache):
             continue
         if library and violation.package in own:
             is_program = bool(elf_report.files[violation.path].interpreter)
             if is_program and library not in names:
-                what = f"needs {library}, which no package has"
-                remedy = "add its package to Depends, or to packages in brand.toml"
-                kept.append(replace(violation, what=what, remedy=remedy))
+                kept.append(_as_unpackaged(violation, library))
         elif violation.rule != "stale" and violation.package not in (*debian, *own):
             kept.append(replace(violation, remedy=_REMEDIES.get(violation.rule, "remove the file")))
     return replace(elf_report, violations=tuple(kept))
+
+
+def _needed_library(violation: Violation) -> str:
+    # The text of a violation of the rule "needed" has the library as its second word.
+    return violation.what.split()[1].rstrip(",") if violation.rule == "needed" else ""
+
+
+def _as_unpackaged(violation: Violation, library: str) -> Violation:
+    what = f"needs {library}, which no package has"
+    remedy = "add its package to Depends, or to packages in brand.toml"
+    return replace(violation, what=what, remedy=remedy)
 
 
 def raise_on_problems(

@@ -276,22 +276,23 @@ def _list(
     elif args.quiet:
         sys.stdout.writelines(f"{name}\n" for name in names)
     elif any(outcome.value for outcome in outcomes):
-        cells = []
-        for name, row in zip(names, rows, strict=True):
-            states = (
-                row.get(key, "-") for key in ("ActiveState", "SubState", "LoadState", "JobType")
-            )
-            ports = map(documents.port_from_json, row["Ports"])
-            port_texts = (port.in_compose_order if like_compose else str(port) for port in ports)
-            compose_cells = (
-                [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
-            )
-            cells.append([name, *states, ",".join(port_texts) or "-", row["Image"], *compose_cells])
+        cells = [
+            [name, *_cells(row, like_compose=like_compose)]
+            for name, row in zip(names, rows, strict=True)
+        ]
         header = ["ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"]
         if like_compose:
             header += ["HEALTH", "NAME"]
         print(format_table([header, *cells]))
     return report_errors(outcomes)
+
+
+def _cells(row: dict[str, Any], *, like_compose: bool) -> list[str]:
+    states = (row.get(key, "-") for key in ("ActiveState", "SubState", "LoadState", "JobType"))
+    ports = map(documents.port_from_json, row["Ports"])
+    port_texts = (port.in_compose_order if like_compose else str(port) for port in ports)
+    compose_cells = [row.get(key) or "-" for key in ("Health", "Name")] if like_compose else []
+    return [*states, ",".join(port_texts) or "-", row["Image"], *compose_cells]
 
 
 def logs_arguments(parser: ArgumentParser) -> None:
