@@ -158,20 +158,25 @@ def _reasons_against_path(
       already installing it before the change.
     """
     installed = {offer.version for offer in installed_offers(state.channel(channel.name))}
-    # `step` walks back from the goal to its barrier, to the barrier's barrier, and so on. The
-    # offers are newest first, so one pass finds them all.
-    step = goal.version
-    for offer in installed_offers(channel):
-        if offer.version != step:
+    for offer in _path_back(channel, goal):
+        version = offer.version
+        if offer != goal and version in installed:
             continue
-        if offer == goal or step not in installed:
-            facts = facts_of(channel.name, offer)
-            for finding in open_blockers(state, channel, step, facts):
-                yield f"{step}, although {describe_blocker(finding)}"
-            if offer == goal:
-                for loss in open_losses(state, step, facts.losses):
-                    yield f"{step}, which {loss.summary} {loss.detail}"
-        step = offer.barrier or step
+        facts = facts_of(channel.name, offer)
+        for finding in open_blockers(state, channel, version, facts):
+            yield f"{version}, although {describe_blocker(finding)}"
+        if offer == goal:
+            for loss in open_losses(state, version, facts.losses):
+                yield f"{version}, which {loss.summary} {loss.detail}"
+
+
+def _path_back(channel: ChannelState, goal: Offer) -> Iterator[Offer]:
+    """Yield `goal`, its barrier, that one's barrier and so on, as far as machines install them."""
+    step = goal.version
+    for offer in installed_offers(channel):  # They are newest first, so one pass finds them all.
+        if offer.version == step:
+            yield offer
+            step = offer.barrier or step
 
 
 def _is_due(channel: ChannelState, request: SetRollout, finding: Finding) -> bool:

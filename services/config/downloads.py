@@ -93,15 +93,15 @@ def resolve(
         state_volume=desired.state_volume and _with_keys(desired.state_volume, fetch),
     )
     result = FetchedState(desired)
-    remotes = [part for file in desired.files for part in _parts(file) if isinstance(part, Remote)]
+    remotes = [part for file in desired.files for part in _remote_parts(file)]
     if not remotes:
         return result
     served = [remote for remote in remotes if not remote.url.startswith(LOCAL)]
     contents = _download(served, fetch, max_bytes, all_or_nothing=desired.first_boot_only)
     files: list[File] = []
     for file in desired.files:
-        for part in _parts(file):
-            if isinstance(part, Remote) and part.url.startswith(LOCAL):
+        for part in _remote_parts(file):
+            if part.url.startswith(LOCAL):
                 contents[part] = _read_local(part.url.removeprefix(LOCAL), files, machine)
         try:
             content, *append = (_content(p, file, contents, result.notes) for p in _parts(file))
@@ -129,6 +129,10 @@ def _with_keys(volume: Luks, fetch: Fetch) -> Luks:
 
 def _parts(file: File) -> tuple[bytes | Remote, ...]:
     return (file.content, *file.append)
+
+
+def _remote_parts(file: File) -> list[Remote]:
+    return [part for part in _parts(file) if isinstance(part, Remote)]
 
 
 def _content(
@@ -203,13 +207,19 @@ def _read_local(path: str, earlier: list[File], machine: MachineView | None) -> 
     parts = [part for part in _parts(written) if isinstance(part, bytes)] if written else []
     if written and not written.keep_existing:
         return b"".join(parts)
+    present = _read_on_machine(path, machine)
+    return b"".join((present, *parts)) if isinstance(present, bytes) else present
+
+
+def _read_on_machine(path: str, machine: MachineView | None) -> bytes | ConfigError:
+    """Read a regular file, following symbolic links."""
     target = path
     try:
         for _ in range(_MAX_LINKS):
             if machine is None or (node := machine.node(target)) is None:
                 return ConfigError(f"{path} does not exist")
             if node.kind == "file":
-                return b"".join((machine.content(target), *parts))
+                return machine.content(target)
             if node.kind != "link":
                 break
             link = posixpath.join(posixpath.dirname(target), machine.readlink(target))

@@ -150,8 +150,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     new locks once they are written. If no lock changes, the report has no changes, and is shown
     only if it has holds to list.
     """
-    all_brands = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
-    names = [request.brand] if request.frozen_base else all_brands
+    names = _brands_to_lock(request, clone)
     brands = [load_brand(clone.root / BRANDS / name) for name in names]
     all_holds = holds.load(brand.directory for brand in brands)
     hold_check = HoldCheck(request.root, effects.log, request.product, request.brand)
@@ -196,6 +195,11 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     return update_report
 
 
+def _brands_to_lock(request: Request, clone: WorkTree) -> list[str]:
+    all_brands = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
+    return [request.brand] if request.frozen_base else all_brands
+
+
 def _update_reviews(root: Path, update_report: Report, catalogue: Catalogue) -> None:
     """Update `reviews.FILE` for the new locks of the base, which all brands share."""
 
@@ -232,14 +236,7 @@ def _commit(
             "the work tree changed during the update, so nothing was committed",
             "run the command again; it reuses the results of the build",
         )
-    body = update_report.text()
-    if len(body.encode()) > _MESSAGE_BYTES:
-        # List at most 100 security fixes for each package, and then cut off what is still too long.
-        short = tuple(replace(change, fixes=change.fixes[:100]) for change in update_report.changes)
-        body = (
-            replace(update_report, changes=short).text()[:_MESSAGE_BYTES]
-            + "\n\nThis list is shortened."
-        )
+    body = _message_body(update_report)
     try:
         for path in paths:
             (tree.root / path).parent.mkdir(parents=True, exist_ok=True)
@@ -249,11 +246,27 @@ def _commit(
         with suppress(GitError):
             # If HEAD has moved, the commit was made before the interruption, and stays.
             if tree.head() == head:
-                for path in paths:
-                    tree.restore(path)
-                if reviewed is not None and reviews.FILE in paths:
-                    files.write(tree.root / reviews.FILE, reviewed)
+                _restore(tree, paths, reviewed)
         raise
+
+
+def _message_body(update_report: Report) -> str:
+    body = update_report.text()
+    if len(body.encode()) > _MESSAGE_BYTES:
+        # List at most 100 security fixes for each package, and then cut off what is still too long.
+        short = tuple(replace(change, fixes=change.fixes[:100]) for change in update_report.changes)
+        body = (
+            replace(update_report, changes=short).text()[:_MESSAGE_BYTES]
+            + "\n\nThis list is shortened."
+        )
+    return body
+
+
+def _restore(tree: WorkTree, paths: Sequence[Path], reviewed: bytes | None) -> None:
+    for path in paths:
+        tree.restore(path)
+    if reviewed is not None and reviews.FILE in paths:
+        files.write(tree.root / reviews.FILE, reviewed)
 
 
 def _read(path: Path) -> bytes | None:

@@ -106,7 +106,22 @@ def _machine_ports(
     containers have networks of their own, a named port that is neither published at this address
     nor reserved cannot be reached, and is left out.
     """
-    # Each pair is the port on which the program listens, and the host's port that leads to it.
+    pairs = _host_port_pairs(settings, containers, machine)
+    # Map each port that the settings may name to the host's port: both 80 and 8080 give 8080.
+    reachable = {outside: outside for _, outside in pairs} | dict(pairs)
+    has_own_network = containers and all(container.network != "host" for container in containers)
+    named = [
+        reachable.get(_unnamed(port), port)._replace(name=port.name)
+        for port in settings.named
+        if _unnamed(port) in reachable or not has_own_network
+    ]
+    return _texts(named, [_well_known(outside, port) for port, outside in pairs[:MAX_PORTS]])
+
+
+def _host_port_pairs(
+    settings: Discovery, containers: Sequence[Container], machine: str
+) -> list[tuple[Port, Port]]:
+    """Return each port on which the program listens, with the host's port that leads to it."""
     pairs: list[tuple[Port, Port]] = []
     taken: set[int] = set()
     for container in containers:
@@ -117,15 +132,7 @@ def _machine_ports(
             if address in (*_ALL_ADDRESSES, machine):
                 pairs.append((port, outside))
     pairs += [(port, port) for port in settings.reserved if port.number not in taken]
-    # Map each port that the settings may name to the host's port: both 80 and 8080 give 8080.
-    reachable = {outside: outside for _, outside in pairs} | dict(pairs)
-    has_own_network = containers and all(container.network != "host" for container in containers)
-    named = [
-        reachable.get(_unnamed(port), port)._replace(name=port.name)
-        for port in settings.named
-        if _unnamed(port) in reachable or not has_own_network
-    ]
-    return _texts(named, [_well_known(outside, port) for port, outside in pairs[:MAX_PORTS]])
+    return pairs
 
 
 def _texts(named: Sequence[Port], others: Sequence[Port]) -> tuple[str, ...]:

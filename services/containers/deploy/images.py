@@ -99,18 +99,7 @@ def deliver(
             source = _own_build(client, item)
         if source:
             say(f"copy the image {item.name} from {source} to {item.host}")
-            try:
-                copy_image(client, source, item.host, item.name)
-            except Forbidden:
-                # The target's signature policy has refused the copy, because it accepts a signed
-                # image only from its registry. The pull below is tried instead, except where it
-                # cannot help. A rollback pulls nothing, and no registry has a built image. And a
-                # target with another image of this name would keep that image, and not pull.
-                is_built = item.built or not item.source  # Without a source, it was built here.
-                has_other_image = item.name in item.machine.images
-                if exact or is_built or has_other_image:
-                    raise
-            queries.forget("image")
+            _copy(client, source, item, exact=exact)
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
         # If the host has the image by now, `pull` only applies the host's signature policy to it.
@@ -121,6 +110,21 @@ def deliver(
     unknown = [item for item in supplies if not item.id]
     brought = dict(zip(unknown, each(client, unknown, bring), strict=True))
     return each(client, supplies, lambda item: brought.get(item) or bring(item))
+
+
+def _copy(client: Client, source: Host, item: ImageSource, *, exact: bool) -> None:
+    try:
+        copy_image(client, source, item.host, item.name)
+    except Forbidden:
+        # The target's signature policy has refused the copy, because it accepts a signed image only
+        # from its registry. The caller pulls instead, except where that cannot help. A rollback
+        # pulls nothing, and no registry has a built image. And a target with another image of this
+        # name would keep that image, and not pull.
+        is_built = item.built or not item.source  # Without a source, it was built here.
+        has_other_image = item.name in item.machine.images
+        if exact or is_built or has_other_image:
+            raise
+    queries.forget("image")
 
 
 def _own_build(client: Client, item: ImageSource) -> Host | None:

@@ -42,6 +42,14 @@ def _state(machine: str, name: str, value: bytes | None) -> UnitState | None:
         return None
 
 
+def _state_events(path: str, value: bytes | None) -> Iterator[Event]:
+    """Yield the event for a key below `states/`, if it needs one. `path` is `MACHINE/UNIT`."""
+    machine, _, name = path.partition("/")
+    state = _state(machine, name, value)
+    if state is None or state.load:  # An older fleetd also writes incomplete states.
+        yield (Event("state", name, state, machine))
+
+
 def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> ScheduledUnit:
     """Combine a unit with its holder, assignment and state in `keys`. May raise DECODE_ERRORS."""
     if unit.requirements.is_global:
@@ -88,10 +96,7 @@ class EventTranslator:
             elif kind in ("machines", "changed"):
                 machine_ids[rest] = None
             if kind == "states":
-                machine, _, name = rest.partition("/")
-                state = _state(machine, name, item.value)
-                if state is None or state.load:  # An older fleetd also writes incomplete states.
-                    states.append(Event("state", name, state, machine))
+                states += _state_events(rest, item.value)
         await self._fetch_missing(
             key for name in names for key in (f"units/{name}", f"holder/{name}")
         )

@@ -84,9 +84,7 @@ def mounted(options: Sequence[Option]) -> Iterator[str]:
             yield from _volumes_in(line)
     for name, value in lines:
         if name in ("BindPaths", "ReadWritePaths"):
-            for word in value.split():
-                paths = word.lstrip("-+")
-                yield paths if ":" in paths else f"{paths}:/"
+            yield from _bound_paths(value)
 
 
 def generated_image(options: Sequence[Option]) -> str:
@@ -110,6 +108,13 @@ def _volumes_in(command: str) -> Iterator[str]:
     for match in _VOLUMES_FROM.finditer(command):
         container, _, flags = match[1].partition(":")
         yield f"{container}:/:{flags}"
+
+
+def _bound_paths(value: str) -> Iterator[str]:
+    """Convert a value of `BindPaths=` or `ReadWritePaths=`."""
+    for word in value.split():
+        paths = word.lstrip("-+")
+        yield paths if ":" in paths else f"{paths}:/"
 
 
 def _lowercase_pairs(texts: Iterable[str]) -> dict[str, str]:

@@ -153,17 +153,20 @@ def add_files(tree: dict[str, Node], layer: Installed, listed: Collection[str]) 
         is_dependency = node.origin in layer.report.packages and node.origin not in listed
         if state_files.on_state(path) or (is_from_base and is_dependency):
             continue
-        if old is not None and old.kind is node.kind is Kind.DIRECTORY:
-            if node.owner != ("root", "root"):
-                tree[path] = node
-        elif old is not None and old.kind is Kind.SYMLINK and node.kind is Kind.DIRECTORY:
-            raise ImageError(
-                f"{node.origin} has the directory /{path}, which is a link in the base"
-            )
-        else:
-            apply.overlay(tree, [node])
+        _add_node(tree, path, node)
     apply.overlay(tree, list(_init_script_units(tree, layer.report)))
     apply.overlay(tree, list(_id_ranges(tree)))
+
+
+def _add_node(tree: dict[str, Node], path: str, node: Node) -> None:
+    old = tree.get(path)
+    if old is not None and old.kind is node.kind is Kind.DIRECTORY:
+        if node.owner != ("root", "root"):
+            tree[path] = node
+    elif old is not None and old.kind is Kind.SYMLINK and node.kind is Kind.DIRECTORY:
+        raise ImageError(f"{node.origin} has the directory /{path}, which is a link in the base")
+    else:
+        apply.overlay(tree, [node])
 
 
 def with_access(node: Node, layer: Installed) -> Node:

@@ -31,6 +31,18 @@ def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
     for switch in (fields.get("enable_ipv4"), *map(options.get, _ALWAYS_ON)):
         if switch and not switch.flag():
             switch.refuse("gear cannot turn this off")
+    subnets = _subnets(fields)
+    ipv6 = fields.get("enable_ipv6") or options.get(_IPV6)
+    has_ipv6 = bool(ipv6 and ipv6.flag())
+    return {
+        "Ipv6": has_ipv6,
+        "Subnets": [subnet for prefix, subnet in subnets.items() if has_ipv6 or ":" not in prefix],
+        "Mtu": options[_MTU].integer() if _MTU in options else 0,
+    }
+
+
+def _subnets(fields: Mapping[str, Value]) -> dict[str, dict[str, str]]:
+    """Return the subnets in a network's `ipam`, by prefix."""
     ipam = fields["ipam"].fields(("driver", "config")) if "ipam" in fields else {}
     if "driver" in ipam and ipam["driver"].text() != "default":
         ipam["driver"].refuse("gear supports only the driver default")
@@ -39,13 +51,7 @@ def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
     for item in ipam["config"].items() if "config" in ipam else ():
         subnet = {field_names[key]: value.text() for key, value in item.fields(field_names).items()}
         subnets.setdefault(subnet.get("Prefix", ""), {}).update(subnet)
-    ipv6 = fields.get("enable_ipv6") or options.get(_IPV6)
-    has_ipv6 = bool(ipv6 and ipv6.flag())
-    return {
-        "Ipv6": has_ipv6,
-        "Subnets": [subnet for prefix, subnet in subnets.items() if has_ipv6 or ":" not in prefix],
-        "Mtu": options[_MTU].integer() if _MTU in options else 0,
-    }
+    return subnets
 
 
 def joined(
