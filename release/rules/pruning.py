@@ -39,6 +39,11 @@ def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Vers
         yield barrier.version, f"an update barrier of {channel.name}"
     last = max(channel.offers, key=lambda offer: (offer.since, offer.version))
     yield last.version, f"the last to enter {channel.name}"
+    yield from _not_superseded(channel)
+    yield from _promotable(state, channel)
+
+
+def _not_superseded(channel: ChannelState) -> Iterator[tuple[Version, str]]:
     variants_served: set[str] = set()  # By a newer release that is at 100 %.
     for offer in channel.offers:
         variants = {files.variant.name for files in offer.all_files}
@@ -46,6 +51,9 @@ def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Vers
             yield offer.version, f"no newer release goes to all machines of {channel.name}"
         if offer.rollout == 100:
             variants_served |= variants
+
+
+def _promotable(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Version, str]]:
     later = CHANNELS[CHANNELS.index(channel.name) + 1 :] if channel.name in CHANNELS else ()
     if any(state.channel(name).offers for name in later):
         newest_promoted = max(

@@ -204,13 +204,7 @@ class Provisioner:
         self._is_boot = keys != MANUAL
         context = self._context(metadata)
         pending = self._pending(metadata)
-        if metadata.user_data and not any(map(is_first_boot_only, pending)):
-            self._allow_growth()
-        if pending:
-            self._note(filter(None, [etc.snapshot("config", self._root)]))
-        self._rescue_keys = lambda: self._install_keys(
-            [read(data, context, _refuse_download) for data in pending], keys
-        )
+        self._prepare_for(pending, metadata, context, keys)
         was_applied = self._was_applied()
         fetch = fetch or self._download
         inputs = self._read_inputs(pending, context, fetch, keys)
@@ -237,6 +231,18 @@ class Provisioner:
         if keys != MANUAL:
             self._record(is_rejected=is_rejected, is_whole=is_whole)
         self.report = replace(self.report, outcome=record.overall(outcomes))
+
+    def _prepare_for(
+        self, pending: Sequence[bytes], metadata: Metadata, context: Context, keys: KeyStore
+    ) -> None:
+        """Let STATE grow if it may, take a snapshot of /etc, and provide for a long download."""
+        if metadata.user_data and not any(map(is_first_boot_only, pending)):
+            self._allow_growth()
+        if pending:
+            self._note(filter(None, [etc.snapshot("config", self._root)]))
+        self._rescue_keys = lambda: self._install_keys(
+            [read(data, context, _refuse_download) for data in pending], keys
+        )
 
     def start_network(self, metadata: Metadata) -> None:
         """Put the configs' network settings in force, as far as they need no download.
@@ -516,11 +522,7 @@ class Provisioner:
             owner = User(desired.default_user, keys=metadata.keys)
             desired = replace(desired, users=(*desired.users, owner))
         earlier_problems = len(self.report.problems)
-        if early := scripts.plan(desired, self._machine, early=True).steps:
-            self._install_keys(results, store)
-            self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
-            self._announce(Stage.RUNNING, "running the bootcmd of the config")
-            self._perform(early)
+        self._run_bootcmd(desired, results, store)
         if (fetched := self._fetched(desired, fetch, store)) is None:
             return Outcome.FAILED
         if states:
@@ -531,6 +533,15 @@ class Provisioner:
         if outcome is not Outcome.FAILED:
             self._recurring = DesiredState(scripts=desired.scripts)
         return outcome.degraded() if len(self.report.problems) > earlier_problems else outcome
+
+    def _run_bootcmd(
+        self, desired: DesiredState, results: Sequence[ParseResult], store: KeyStore
+    ) -> None:
+        if early := scripts.plan(desired, self._machine, early=True).steps:
+            self._install_keys(results, store)
+            self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
+            self._announce(Stage.RUNNING, "running the bootcmd of the config")
+            self._perform(early)
 
     def _finish(
         self,

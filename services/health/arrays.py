@@ -64,23 +64,29 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
         hint = f"{if_left_over if has_not_started else ''}attach its disks, and see: {details}"
         yield Problem(KIND, message, hint, "critical", path)
     elif missing:
-        total = int(_text(md / "raid_disks").split()[0])
-        message = f"the RAID array {path} is degraded: it has {total - missing} of {total} disks"
-        if failed:
-            message += f", and {', '.join(failed)} failed"
-        hint = f"replace the disk: sudo mdadm {path} --remove failed --add NEW_DISK"
-        if _text(md / "sync_action") == "recover":
-            message += f"; it is being rebuilt{_percentage(_text(md / 'sync_completed'))}"
-            yield Problem(KIND, message, "wait, and watch it: cat /proc/mdstat", "warning", path)
-        elif array_state == "read-auto" and not failed:
-            message += "; nothing has written to it since the boot"
-            yield Problem(KIND, message, if_left_over + hint, "warning", path)
-        else:
-            yield Problem(KIND, message, hint, "critical", path)
+        yield _degraded(
+            md, path, missing, failed, if_left_over if array_state == "read-auto" else ""
+        )
     elif failed:
         message = f"the RAID array {path} is complete, but {', '.join(failed)} failed"
         hint = f"remove it, and add a new spare: sudo mdadm {path} --remove failed"
         yield Problem(KIND, message, hint, "warning", path)
+
+
+def _degraded(md: Path, path: str, missing: int, failed: list[str], if_unused: str) -> Problem:
+    """Describe a degraded array. `if_unused` is advice if it has not been written to, or ""."""
+    total = int(_text(md / "raid_disks").split()[0])
+    message = f"the RAID array {path} is degraded: it has {total - missing} of {total} disks"
+    if failed:
+        message += f", and {', '.join(failed)} failed"
+    hint = f"replace the disk: sudo mdadm {path} --remove failed --add NEW_DISK"
+    if _text(md / "sync_action") == "recover":
+        message += f"; it is being rebuilt{_percentage(_text(md / 'sync_completed'))}"
+        return Problem(KIND, message, "wait, and watch it: cat /proc/mdstat", "warning", path)
+    if if_unused and not failed:
+        message += "; nothing has written to it since the boot"
+        return Problem(KIND, message, if_unused + hint, "warning", path)
+    return Problem(KIND, message, hint, "critical", path)
 
 
 def _percentage(completed: str) -> str:
@@ -129,22 +135,30 @@ def judge_mappings(status: str) -> Iterator[Problem]:
         _, _, target, *fields = *rest.split(), "", "", ""
         path = f"/dev/mapper/{name}"
         if target == "multipath" and "F" in fields:
-            lost = fields.count("F")
-            total = lost + _working_paths(fields)
-            message = f"the multipath device {path} has lost {lost} of its {total} paths"
-            severity: Severity = "critical" if lost == total else "warning"
-            yield Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
+            yield _lost_paths(path, fields)
         elif target in ("raid", "mirror") and name != ROOT_COPIES:
             # A mirror's fields are the number of disks, the disks, two more fields and the letters.
             # In `2 253:1 253:2 8/8 1 AD`, the letters therefore have the index 2 + 3.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
-            hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
-            has_failed_disk = any(letter not in "Aa" for letter in health)
-            if has_failed_disk:
-                yield Problem(KIND, f"the volume {path} has lost a disk", hint, "critical", path)
-            elif "A" in health and "a" in health:
-                message = f"the volume {path} is being rebuilt"
-                yield Problem(KIND, message, "wait, and watch it: sudo lvs", "warning", path)
+            yield from _volume_problems(path, health)
+
+
+def _volume_problems(path: str, health: str) -> Iterator[Problem]:
+    hint = "see which, and repair it with `lvconvert --repair`: sudo lvs -a -o +devices"
+    has_failed_disk = any(letter not in "Aa" for letter in health)
+    if has_failed_disk:
+        yield Problem(KIND, f"the volume {path} has lost a disk", hint, "critical", path)
+    elif "A" in health and "a" in health:
+        message = f"the volume {path} is being rebuilt"
+        yield Problem(KIND, message, "wait, and watch it: sudo lvs", "warning", path)
+
+
+def _lost_paths(path: str, fields: list[str]) -> Problem:
+    lost = fields.count("F")
+    total = lost + _working_paths(fields)
+    message = f"the multipath device {path} has lost {lost} of its {total} paths"
+    severity: Severity = "critical" if lost == total else "warning"
+    return Problem(KIND, message, "see which: sudo multipath -ll", severity, path)
 
 
 def _working_paths(fields: list[str]) -> int:

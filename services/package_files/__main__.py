@@ -42,10 +42,7 @@ def main() -> int:
     shipped = Shipped.load(_STATE / "shipped.json")
     mounts = Mounts()
     shipped.paths.update(entries)
-    if _LAST_ETC.exists():
-        with tarfile.open(_LAST_ETC) as archive:
-            # Take the timestamp of the last image from the first member.
-            shipped.times.update(int(member.mtime) * 10**9 for member in islice(archive, 1))
+    shipped.times.update(_last_image_times())
     with noting_failure():
         _STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
     disks = [path for path in mounts.others if str(path) in shipped.paths]
@@ -74,6 +71,14 @@ def main() -> int:
         with noting_failure():
             mounts.provide(_IMAGE, Path(path))
     return 1 if failures else 0
+
+
+def _last_image_times() -> list[int]:
+    """Return the timestamp of the last image in nanoseconds, or nothing if that is unknown."""
+    if not _LAST_ETC.exists():
+        return []
+    with tarfile.open(_LAST_ETC) as archive:
+        return [int(member.mtime) * 10**9 for member in islice(archive, 1)]
 
 
 def _is_stored(path: Path, mounts: Mounts) -> bool:

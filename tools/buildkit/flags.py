@@ -51,15 +51,7 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
     if text and "=" not in text:
         return Output("tar", stdout) if text == "-" else Output("local", base / text)
     attrs = fields("--output", text)
-    kind = attrs.pop("type", "")
-    dest = attrs.pop("dest", None)
-    if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:  # TYPE=PATH
-        kind = first
-        value = attrs.pop(first)
-        if kind in ("image", "registry"):
-            attrs["name"] = value
-        else:
-            dest = value
+    kind, dest = _pop_type_and_dest(attrs)
     if kind not in _TYPES or dest == "":
         raise BuildKitError(
             f"--output {text} needs {'a path' if dest == '' else 'a known type'}",
@@ -71,6 +63,19 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
     if dest is not None:
         place = stdout if dest == "-" else base / dest
     return Output(cast(OutputType, kind), place, attrs)
+
+
+def _pop_type_and_dest(attrs: dict[str, str]) -> tuple[str, str | None]:
+    kind = attrs.pop("type", "")
+    dest = attrs.pop("dest", None)
+    if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:  # TYPE=PATH
+        kind = first
+        value = attrs.pop(first)
+        if kind in ("image", "registry"):
+            attrs["name"] = value
+        else:
+            dest = value
+    return kind, dest
 
 
 def named(outputs: Sequence[Output], tags: Sequence[str], extra: Mapping[str, str]) -> list[Output]:

@@ -194,12 +194,7 @@ def cut(
             repo, change, "", as_json=as_json, fields=offer_fields(change, channel, version)
         )
         return
-    if (selected.directory / written_notes.SINGLE_FILE).exists() and not checkout.hotfix_channel():
-        suggest(
-            f"note: text in {written_notes.SINGLE_FILE} cannot be corrected once it is released",
-            command=f"./strake brand migrate-notes {selected.directory.name}",
-            err=True,
-        )
+    _suggest_migrating_notes(checkout, selected)
     if push:
         require_pushable(checkout.own)
     # --push sends every tag that is added from here on, including that of an interrupted cut.
@@ -222,13 +217,7 @@ def cut(
             qualify=staged_qualifier(repo, checks, waiver, verbose=verbose),
         )
         if push:
-            # A hold keeps a Debian package at its version. A colleague may push a new hold to
-            # origin during the build. `check` then refuses the release if it has a newer version of
-            # that package.
-            check = hold_check(request).require_allowed_by
-            effects = replace(
-                effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
-            )
+            effects = _with_push(effects, request, checkout)
         result = cuts.cut(request, effects)
     tag = _tag(checkout, selected, result, repo)
     if tag:
@@ -239,10 +228,7 @@ def cut(
     full_tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     tally = independent_tally(full_tally, repo.keys)
     if verbose and not as_json:
-        click.echo(render(result, tally))
-        suggest("verify it", command="./strake verify", err=True)
-        if not tally.signers:
-            suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
+        _print_details(result, tally)
     print_admission(result.qualification, channel)
     if not as_json:
         _suggest_next_steps(checkout, result.version, unpushed_tag=None if push else tag)
@@ -251,6 +237,18 @@ def cut(
     fields = _as_json(result, tally) | offer_fields(result.change, channel, result.version)
     fields["tag"] = tag
     report_change(repo, result.change, summary, as_json=as_json, fields=fields, err=True)
+
+
+def _with_push(
+    effects: cuts.SideEffects, request: cuts.Request, checkout: Checkout
+) -> cuts.SideEffects:
+    # A hold keeps a Debian package at its version. A colleague may push a new hold to
+    # origin during the build. `check` then refuses the release if it has a newer version of
+    # that package.
+    check = hold_check(request).require_allowed_by
+    return replace(
+        effects, push=lambda commit: push_commit(checkout.own, checkout.find(commit), check)
+    )
 
 
 def _generate_delta(
@@ -277,6 +275,22 @@ def _confirm_branch(checkout: Checkout, channel: str, *, may_ask: bool) -> None:
 
 def _is_terminal() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _suggest_migrating_notes(checkout: Checkout, brand: Brand) -> None:
+    if (brand.directory / written_notes.SINGLE_FILE).exists() and not checkout.hotfix_channel():
+        suggest(
+            f"note: text in {written_notes.SINGLE_FILE} cannot be corrected once it is released",
+            command=f"./strake brand migrate-notes {brand.directory.name}",
+            err=True,
+        )
+
+
+def _print_details(result: cuts.Result, tally: Tally) -> None:
+    click.echo(render(result, tally))
+    suggest("verify it", command="./strake verify", err=True)
+    if not tally.signers:
+        suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
 
 
 def _suggest_next_steps(checkout: Checkout, version: Version, unpushed_tag: str | None) -> None:

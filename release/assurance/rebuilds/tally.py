@@ -59,8 +59,6 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
     `bundles` yields the file name and content of each statement. A rebuilder may sign several, and
     only its newest counts. So a rebuilder ends its dispute by signing a later, successful rebuild.
     """
-    signers: dict[str, set[str]] = {}
-    different: dict[str, set[str]] = {}
     reports: dict[str, list[Report]] = {}
     rejected = []
     untrusted = 0
@@ -78,6 +76,15 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
             rejected.append(f"{name}: is about a different release with version {manifest.version}")
             continue
         reports.setdefault(signer, []).append(report)
+    counted = _count(reports)
+    return replace(counted, untrusted=untrusted, rejected=(*rejected, *counted.rejected))
+
+
+def _count(reports: Mapping[str, list[Report]]) -> Tally:
+    """Count the decisive report of each signer."""
+    signers: dict[str, set[str]] = {}
+    different: dict[str, set[str]] = {}
+    rejected = []
     now = datetime.datetime.now(datetime.UTC)
     for signer, own_reports in reports.items():
         report = decisive(own_reports, now + CLOCK_TOLERANCE)
@@ -90,7 +97,7 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
             signers.setdefault(artifact, set()).add(signer)
         for artifact in report.different:
             different.setdefault(artifact, set()).add(signer)
-    return Tally(_frozen(signers), _frozen(different), untrusted, tuple(rejected))
+    return Tally(_frozen(signers), _frozen(different), rejected=tuple(rejected))
 
 
 def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:

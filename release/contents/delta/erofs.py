@@ -50,35 +50,36 @@ def split_clusters(data: bytes, lz4: Lz4, options: ClusterOptions) -> Iterator[F
     """Yield the clusters of a file, in order."""
     start = 0
     while start < len(data):
-        segment_end = (start // options.segment + 1) * options.segment
-        input_end = min(len(data), start + options.lookahead, segment_end)
-        window = data[start:input_end]
-        capacity = options.cluster
-        consumed, compressed = lz4.compress_to_fit(window, capacity, options.level)
-        is_last = start + consumed == len(data)
-        stored_length = _in_blocks(len(compressed))
-        if is_last and len(compressed) < min(consumed, BLOCK):  # a compressed tail
-            cluster = FileCluster(start, input_end, input_end, capacity, compressed, tail=True)
-        elif input_end == len(data) and len(window) < BLOCK:  # an uncompressed tail
-            cluster = FileCluster(start, input_end, input_end, 0, window, tail=True)
-        elif stored_length >= consumed:  # incompressible: store whole blocks uncompressed
-            if consumed >= BLOCK:
-                consumed -= consumed % BLOCK
-            cluster = FileCluster(start, start + consumed, start + consumed, 0, window[:consumed])
-        else:
-            if is_last and len(compressed) % BLOCK:
-                # Drop the partial block if storing the remainder inline takes less space.
-                less_consumed, shorter = lz4.compress_to_fit(
-                    window, stored_length - BLOCK, options.level
-                )
-                if shorter and len(shorter) + consumed - less_consumed < stored_length:
-                    consumed = less_consumed
-                    compressed = shorter
-                    capacity = stored_length - BLOCK
-            padded = compressed.rjust(_in_blocks(len(compressed)), b"\0")
-            cluster = FileCluster(start, start + consumed, input_end, capacity, padded)
+        cluster = _cluster_at(start, data, lz4, options)
         yield cluster
         start = cluster.end
+
+
+def _cluster_at(start: int, data: bytes, lz4: Lz4, options: ClusterOptions) -> FileCluster:
+    segment_end = (start // options.segment + 1) * options.segment
+    input_end = min(len(data), start + options.lookahead, segment_end)
+    window = data[start:input_end]
+    capacity = options.cluster
+    consumed, compressed = lz4.compress_to_fit(window, capacity, options.level)
+    is_last = start + consumed == len(data)
+    stored_length = _in_blocks(len(compressed))
+    if is_last and len(compressed) < min(consumed, BLOCK):  # a compressed tail
+        return FileCluster(start, input_end, input_end, capacity, compressed, tail=True)
+    if input_end == len(data) and len(window) < BLOCK:  # an uncompressed tail
+        return FileCluster(start, input_end, input_end, 0, window, tail=True)
+    if stored_length >= consumed:  # incompressible: store whole blocks uncompressed
+        if consumed >= BLOCK:
+            consumed -= consumed % BLOCK
+        return FileCluster(start, start + consumed, start + consumed, 0, window[:consumed])
+    if is_last and len(compressed) % BLOCK:
+        # Drop the partial block if storing the remainder inline takes less space.
+        less_consumed, shorter = lz4.compress_to_fit(window, stored_length - BLOCK, options.level)
+        if shorter and len(shorter) + consumed - less_consumed < stored_length:
+            consumed = less_consumed
+            compressed = shorter
+            capacity = stored_length - BLOCK
+    padded = compressed.rjust(_in_blocks(len(compressed)), b"\0")
+    return FileCluster(start, start + consumed, input_end, capacity, padded)
 
 
 def _in_blocks(length: int) -> int:

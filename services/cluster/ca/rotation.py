@@ -141,18 +141,22 @@ async def start(member: Member, request: Request) -> HttpResponse:
         raise RequestError(400, "the cluster's CA is signed by your own CA", hint)
     async for state in member.attempts():
         require_none(state)
-        etcd_addresses = await etcd_members.addresses(member.etcd)
-        live = await live_machines(member)
-        up = {machine.etcd_id for key, machine in state.machines.items() if key in live}
-        if down := [address for etcd_id, address in etcd_addresses.items() if etcd_id not in up]:
-            hint = "a rotation needs every member: start it, or evict it"
-            raise RequestError(409, f"the member {down[0]} is down", hint)
+        await _require_all_members_up(member, state)
         try:
             if await begin(member, state, given_ca):
                 break
         except SigningError as error:
             raise RequestError(400 if error.invalid else 503, error.message) from error
     return reply({"revokedTokens": sorted(state.tokens)}, 202)
+
+
+async def _require_all_members_up(member: Member, state: State) -> None:
+    etcd_addresses = await etcd_members.addresses(member.etcd)
+    live = await live_machines(member)
+    up = {machine.etcd_id for key, machine in state.machines.items() if key in live}
+    if down := [address for etcd_id, address in etcd_addresses.items() if etcd_id not in up]:
+        hint = "a rotation needs every member: start it, or evict it"
+        raise RequestError(409, f"the member {down[0]} is down", hint)
 
 
 async def progress(member: Member, _request: Request) -> HttpResponse:

@@ -85,22 +85,28 @@ class HostNetwork:
         bridge for containers within `subnet`, which is this machine's part of `network`. So an
         address whose network is within `subnet` is ignored too, unless the uplink has it.
         """
-        used: list[IPv4Network] = []
-        for interface in self.interfaces:
-            if interface.name.startswith(_OVERLAY_PREFIXES):
-                continue
-            for address in interface.addresses:
-                is_in_own_subnet = subnet is not None and address.network.subnet_of(subnet)
-                if is_in_own_subnet and interface != uplink.interface:
-                    continue
-                is_part_of_network = address.network.subnet_of(network)
-                used.append(address.network if is_part_of_network else IPv4Network(address.ip))
+        used = [
+            address.network if address.network.subnet_of(network) else IPv4Network(address.ip)
+            for address in self._host_addresses(uplink, subnet)
+        ]
         used += [
             IPv4Network(route.gateway)
             for route in self.routes
             if route.gateway and _is_default(route)
         ]
         return tuple(dict.fromkeys(net for net in used if net.subnet_of(network)))
+
+    def _host_addresses(
+        self, uplink: Uplink, subnet: IPv4Network | None
+    ) -> Iterator[IPv4Interface]:
+        """Yield the addresses that are not for containers."""
+        for interface in self.interfaces:
+            if interface.name.startswith(_OVERLAY_PREFIXES):
+                continue
+            for address in interface.addresses:
+                is_in_own_subnet = subnet is not None and address.network.subnet_of(subnet)
+                if not is_in_own_subnet or interface == uplink.interface:
+                    yield address
 
     def own_routes(self) -> list[Route]:
         """Return the routes that lead to no container, in the kernel's order of preference.

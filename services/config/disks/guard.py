@@ -57,15 +57,21 @@ def update(root: Path, protect: Protect) -> Iterator[str]:
         except OSError as error:
             to_record.add(path)
             yield f"cannot {'protect' if path in wanted else 'release'} {path}: {error.strerror}"
-    for file, paths in ((root / _FOR_HOOK, wanted), (record, to_record)):
-        try:
-            if not paths:
-                file.unlink(missing_ok=True)
-            elif file is not record or paths != recorded:
-                file.parent.mkdir(parents=True, exist_ok=True)
-                files.write(file, os.fsencode("".join(f"{p}\n" for p in sorted(paths))), mode=0o644)
-        except OSError as error:
-            yield f"cannot write {file}: {error.strerror}"
+    yield from _save(root / _FOR_HOOK, wanted)
+    if not to_record or to_record != recorded:
+        yield from _save(record, to_record)
+
+
+def _save(file: Path, paths: set[str]) -> Iterator[str]:
+    """Write a list of paths, or delete the file if there are none. Yield the error, if any."""
+    try:
+        if paths:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            files.write(file, os.fsencode("".join(f"{p}\n" for p in sorted(paths))), mode=0o644)
+        else:
+            file.unlink(missing_ok=True)
+    except OSError as error:
+        yield f"cannot write {file}: {error.strerror}"
 
 
 def set_immutable(path: Path, wanted: bool) -> None:

@@ -103,14 +103,19 @@ def _connected(profiles: list[_ConnectionProfile]) -> list[Link]:
                     continue
                 links.append(by_name[parent])
             link.members = (by_name[parent].name,)
-        if profile.controller:
-            controller = by_name.get(profile.controller)
-            if controller is None or controller.kind not in ("bond", "bridge"):
-                profile.notes.append("it has no effect: its controller is no valid bond or bridge")
-                continue
-            controller.members += (link.name,)
-        links.append(link)
+        if not profile.controller or _join_controller(profile, by_name):
+            links.append(link)
     return links
+
+
+def _join_controller(profile: _ConnectionProfile, by_name: Mapping[str, Link]) -> bool:
+    """Make a link a member of its bond or bridge. Return False if there is no such link."""
+    controller = by_name.get(profile.controller)
+    if controller is None or controller.kind not in ("bond", "bridge"):
+        profile.notes.append("it has no effect: its controller is no valid bond or bridge")
+        return False
+    controller.members += (profile.link.name,)
+    return True
 
 
 def _sections(text: str) -> dict[str, dict[str, str]]:

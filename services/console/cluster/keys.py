@@ -55,6 +55,17 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
                 folder_row["keys"] += count
             else:
                 entries[name] = _metadata(kv)
+    await _add_previews(etcd, entries, revision)
+    return {
+        "entries": list(entries.values()),
+        "next": next_page_start,
+        "total": total,
+        "revision": revision,
+        "partial": list(ranges) != [Range.under(prefix)],
+    }
+
+
+async def _add_previews(etcd: Client, entries: dict[bytes, Json], revision: int) -> None:
     leaves = [key for key, row in entries.items() if "keys" not in row]
     to_preview = [key for key in leaves if not key.startswith(_SECRETS)]
     async for kv in _values(etcd, to_preview, revision):
@@ -63,13 +74,6 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
         if len(value) > _PREVIEW_LENGTH:
             preview += "…"
         entries[kv.key] |= {"size": len(kv.value), "preview": preview if encoding == "text" else ""}
-    return {
-        "entries": list(entries.values()),
-        "next": next_page_start,
-        "total": total,
-        "revision": revision,
-        "partial": list(ranges) != [Range.under(prefix)],
-    }
 
 
 async def _scan(

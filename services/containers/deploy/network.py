@@ -89,7 +89,11 @@ def link_address(target: SurveyedHost, peers: Sequence[SurveyedHost], stored: st
         return stored
     if works(typed, allow_nat=not target.host.port):
         return typed
-    # Otherwise take an address that no peer has too, if possible in a subnet with a peer.
+    return _unique_address(target, peers)
+
+
+def _unique_address(target: SurveyedHost, peers: Sequence[SurveyedHost]) -> str:
+    """Return an address that no peer has too, if possible in a subnet with a peer, or ""."""
     peer_addresses = [interface for peer in peers for interface in peer.addresses]
     unique = [
         candidate

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 
 from services.containers.rkt.flags import Flags, Unsupported
-from services.containers.rkt.manifest import App
+from services.containers.rkt.manifest import App, Port
 from services.lib.errors import StrakeError
 
 DEFAULT = "podman"
@@ -46,19 +46,22 @@ def published_ports(flags: Flags, apps: Sequence[App], has_sockets: bool) -> lis
         match = _PORT.fullmatch(text)
         if not match or not 0 < int(match["host_port"]) < 65536:
             raise StrakeError(f"invalid port {text!r}", "write --port=NAME:[HOSTIP:]HOSTPORT")
-        port_name = match["name"]
-        ports = [app.ports[port_name] for app in apps if port_name in app.ports]
-        if len(ports) != 1:
-            known = ", ".join(name for app in apps for name in app.ports) or "none"
-            how_many = "several apps have" if ports else "no app has"
-            raise StrakeError(f"{how_many} a port named {port_name}", f"the ports are: {known}")
-        port = ports[0]
+        port = _named_port(match["name"], apps)
         address = f"{match['host_ip']}:" if match["host_ip"] else ""
         if not (port.socket_activated and has_sockets):
             host_range = _range(int(match["host_port"]), port.count)
             app_range = _range(port.number, port.count)
             podman_flags.append(f"--publish={address}{host_range}:{app_range}/{port.protocol}")
     return podman_flags
+
+
+def _named_port(port_name: str, apps: Sequence[App]) -> Port:
+    ports = [app.ports[port_name] for app in apps if port_name in app.ports]
+    if len(ports) != 1:
+        known = ", ".join(name for app in apps for name in app.ports) or "none"
+        how_many = "several apps have" if ports else "no app has"
+        raise StrakeError(f"{how_many} a port named {port_name}", f"the ports are: {known}")
+    return ports[0]
 
 
 def _range(first: int, count: int) -> str:

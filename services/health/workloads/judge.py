@@ -91,12 +91,10 @@ def judge(
 ) -> Wait:
     """Return the wait after one more look at all workloads, which must run for `steady_s`."""
     attempts = dict(wait.attempts)
-    missing: dict[Workload, Observation] = {}
     for workload, seen in observations.items():
         if seen.started:
             attempts[workload] = attempts.get(workload, frozenset()) | {seen.started}
-        if seen.phase is not Phase.NOT_EXPECTED and not seen.has_run_for(steady_s, now):
-            missing[workload] = seen
+    missing = _missing(observations, now, steady_s)
     deadline = wait.deadline
     may_come_back = False
     for workload, seen in missing.items():
@@ -109,6 +107,16 @@ def judge(
         return Wait(deadline, attempts)
     causes = {workload: _cause(seen, now) for workload, seen in missing.items()}
     return Wait(deadline, attempts, causes)
+
+
+def _missing(
+    observations: Mapping[Workload, Observation], now: float, steady_s: float
+) -> dict[Workload, Observation]:
+    return {
+        workload: seen
+        for workload, seen in observations.items()
+        if seen.phase is not Phase.NOT_EXPECTED and not seen.has_run_for(steady_s, now)
+    }
 
 
 def _cause(seen: Observation, now: float) -> str:

@@ -67,12 +67,12 @@ def _wait_for_members(firmware: Firmware) -> tuple[list[Member], Selection]:
             present = _own_members(firmware)
             selection = members.select(present, survivor)
             is_late = time.monotonic() > deadline
-            if selection.current and not selection.is_outdated:
-                if selection.is_complete or is_late:
-                    return present, selection
-            elif is_late and not selection.current:
+            is_usable = selection.current and not selection.is_outdated
+            if is_usable and (selection.is_complete or is_late):
+                return present, selection
+            if is_late and not selection.current:
                 raise UpdateError("no disk of the mirror has a complete copy of STATE")
-            elif is_late and consoles is None:
+            if is_late and consoles is None:
                 consoles = stack.enter_context(_consoles())
                 alert(
                     f"/dev/{selection.current[0].disk} has old data: the machine has run without"
@@ -135,13 +135,7 @@ def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str
 def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str:
     """Give the booted disk what it has missed, and return the primary. Reboot if that matters."""
     with ExitStack() as stack:
-        readable: dict[str, tuple[DiskPaths, steps.Contents]] = {}
-        for name in dict.fromkeys((booted, *current)):
-            try:
-                disk = stack.enter_context(disks.mounted(name))
-                readable[name] = disk, copying.read(disk)
-            except DISK_ERRORS as error:
-                alert(f"cannot read the boot files on /dev/{name}: {error}")
+        readable = _read_boot_files(stack, (booted, *current))
         sources = [
             name
             for name, (_, boot_files) in readable.items()
@@ -173,6 +167,20 @@ def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str
         alert(f"/dev/{booted} has the current boot files again: rebooting")
         systemctl.run("reboot", "--force", "--force")
     return booted
+
+
+def _read_boot_files(
+    stack: ExitStack, names: Sequence[str]
+) -> dict[str, tuple[DiskPaths, steps.Contents]]:
+    """Mount the disks until `stack` closes, and return those that can be read, by name."""
+    readable: dict[str, tuple[DiskPaths, steps.Contents]] = {}
+    for name in dict.fromkeys(names):
+        try:
+            disk = stack.enter_context(disks.mounted(name))
+            readable[name] = disk, copying.read(disk)
+        except DISK_ERRORS as error:
+            alert(f"cannot read the boot files on /dev/{name}: {error}")
+    return readable
 
 
 def _entry(name: str, number: int, field: str) -> str:

@@ -65,6 +65,33 @@ def last_per_target(volumes: Value) -> list[Value]:
     return list(by_path.values())
 
 
+def _file_mode(mode: Value) -> int:
+    text = mode.text()
+    # As in Compose, an unquoted `mode: 288` is a decimal number, and equals 0440. A mode in
+    # quotes or with a leading zero, such as "440" or 0440, is octal.
+    is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.written)
+    if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
+        raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
+    return int(text, 10 if is_decimal else 8)
+
+
+def _type_options(value: Value, kind: str, fields: Mapping[str, Value]) -> dict[str, Value]:
+    """Check a volume's type, and return what is below its keys `bind`, `volume` and `tmpfs`."""
+    allowed = {
+        "bind": ("create_host_path", "propagation", "selinux"),
+        "volume": ("nocopy",),
+        "tmpfs": ("size",),
+    }
+    if kind not in allowed:
+        raise value.error(f"gear does not support the type {kind!r}", "use volume, bind or tmpfs")
+    return {
+        key: option
+        for name in allowed
+        if name in fields
+        for key, option in fields[name].fields(allowed[name]).items()
+    }
+
+
 @dataclass
 class Storage:
     """Collects the mounts and the secret files of one container."""
@@ -139,13 +166,7 @@ class Storage:
             **{key.title(): fields[key].integer() for key in ("uid", "gid") if key in fields},
         }
         if mode := fields.get("mode"):
-            text = mode.text()
-            # As in Compose, an unquoted `mode: 288` is a decimal number, and equals 0440. A mode in
-            # quotes or with a leading zero, such as "440" or 0440, is octal.
-            is_decimal = mode.is_plain and re.fullmatch(r"[1-9][0-9]{0,2}", mode.written)
-            if not (is_decimal or re.fullmatch(r"(0o?)?[0-7]{1,4}", text)):
-                raise mode.error(f"{text!r} is not a file mode", "write one like 0440")
-            secret["Mode"] = int(text, 10 if is_decimal else 8)
+            secret["Mode"] = _file_mode(mode)
         self.secrets.append(secret)
 
     def _drop_file(self, path: str) -> None:
@@ -199,21 +220,7 @@ class Storage:
             fields[key].text() if key in fields else "" for key in ("type", "source", "target")
         )
         read_only = "read_only" in fields and fields["read_only"].flag()
-        allowed = {
-            "bind": ("create_host_path", "propagation", "selinux"),
-            "volume": ("nocopy",),
-            "tmpfs": ("size",),
-        }
-        if kind not in allowed:
-            raise value.error(
-                f"gear does not support the type {kind!r}", "use volume, bind or tmpfs"
-            )
-        options = {
-            key: option
-            for name in allowed
-            if name in fields
-            for key, option in fields[name].fields(allowed[name]).items()
-        }
+        options = _type_options(value, kind, fields)
         words = [options[key].text() for key in ("propagation", "selinux") if key in options]
         if "nocopy" in options and options["nocopy"].flag():
             words.append("nocopy")
