@@ -29,6 +29,11 @@ def check(modules: Sequence[Module], kernel: Kernel) -> None:
 def _problems(
     module: Module, modules: Sequence[Module], kernel: Kernel
 ) -> Iterator[tuple[str, str]]:
+    yield from _problems_with_kernel(module, kernel)
+    yield from _problems_with_others(module, modules)
+
+
+def _problems_with_kernel(module: Module, kernel: Kernel) -> Iterator[tuple[str, str]]:
     name = module.name
     driver = module.driver
     names = {module.name, module.own_name}
@@ -47,6 +52,12 @@ def _problems(
             f"Debian's {name} would be loaded before the extension {driver.extension} is merged",
             "to replace one of Debian's modules, remove extension from its [[kernel_module]] table",
         )
+
+
+def _problems_with_others(module: Module, modules: Sequence[Module]) -> Iterator[tuple[str, str]]:
+    name = module.name
+    driver = module.driver
+    names = {module.name, module.own_name}
     for other in modules:
         if other is not module and names & {other.name, other.own_name}:
             yield f"{other.driver.name} has a module {name} too", "remove or rename one of them"

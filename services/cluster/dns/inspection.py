@@ -58,8 +58,6 @@ def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
     settings = row.get("NetworkSettings") or {}
     check = config.get("Healthcheck") or {}
     ports = settings.get("Ports") or {}
-    # A rootless container's networks are private, whatever addresses they use.
-    networks = () if uid else (settings.get("Networks") or {}).values()
     has_check = (check.get("Test") or []) not in _NO_CHECK
     is_podman = "OCIRuntime" in row
     return Container(
@@ -69,12 +67,11 @@ def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
         pid=int(state["Pid"]),
         started=str(state["StartedAt"]),
         network=str(row["HostConfig"].get("NetworkMode", "")),
-        addresses=tuple(
-            str(ip_address(net["IPAddress"])) for net in networks if net.get("IPAddress")
-        ),
+        # A rootless container's networks are private, whatever addresses they use.
+        addresses=() if uid else _addresses(settings),
         exposed=tuple({**(config.get("ExposedPorts") or {}), **ports}),
         published=tuple(_published(ports)),
-        health=((state.get("Health") or {}).get("Status") or "starting") if has_check else "",
+        health=_health_word(state) if has_check else "",
         health_file=_health_file(row) if has_check and is_podman else "",
         retries=check.get("Retries", 0),
         uid=uid,
@@ -109,6 +106,15 @@ def logged_health(stored: Mapping[str, Any], retries: int) -> Health:
 
 def _tuple(value: Any) -> Any:
     return tuple(map(_tuple, value)) if isinstance(value, list) else value
+
+
+def _addresses(settings: Mapping[str, Any]) -> tuple[str, ...]:
+    networks = (settings.get("Networks") or {}).values()
+    return tuple(str(ip_address(net["IPAddress"])) for net in networks if net.get("IPAddress"))
+
+
+def _health_word(state: Mapping[str, Any]) -> str:
+    return (state.get("Health") or {}).get("Status") or "starting"
 
 
 def _published(ports: Mapping[str, Any]) -> Iterator[tuple[str, str, int]]:

@@ -179,13 +179,7 @@ class DesugaredConfig:
 
     def _mount_units(self, storage: Tree) -> dict[Path, Tree]:
         """Generate the units for `with_mount_unit`, indexed by the config path of that key."""
-        unlocked_over_network = {
-            f"/dev/{place}{device.get('name')}"
-            for device in storage.get("luks", [])
-            if device.get("clevis", {}).get("tang")
-            or device.get("clevis", {}).get("custom", {}).get("needsNetwork")
-            for place in ("mapper/", "disk/by-id/dm-name-")
-        }
+        unlocked_over_network = _devices_unlocked_over_network(storage)
         units: dict[Path, Tree] = {}
         for index, filesystem in enumerate(storage.get("filesystems", [])):
             if not filesystem.pop("withMountUnit", False) or not filesystem.get("device"):
@@ -229,6 +223,9 @@ class DesugaredConfig:
         if not top.is_dir():
             self._report.error(path, f"{spec['local']}: root of tree must be a directory")
             return
+        self._add_tree_nodes(top, spec, storage, path)
+
+    def _add_tree_nodes(self, top: File, spec: Tree, storage: Tree, path: Path) -> None:
         owner = {key: spec[key] for key in ("group", "user") if spec.get(key)}
         for file in _walk(top):
             place = posixpath.normpath(
@@ -275,6 +272,16 @@ class DesugaredConfig:
         self.origins["storage", key, len(nodes)] = path
         self.tree_lines[new["path"]] = self._report.lines(path)
         nodes.append(new)
+
+
+def _devices_unlocked_over_network(storage: Tree) -> set[str]:
+    return {
+        f"/dev/{place}{device.get('name')}"
+        for device in storage.get("luks", [])
+        if device.get("clevis", {}).get("tang")
+        or device.get("clevis", {}).get("custom", {}).get("needsNetwork")
+        for place in ("mapper/", "disk/by-id/dm-name-")
+    }
 
 
 def _base64(data: bytes) -> str:

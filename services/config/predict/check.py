@@ -11,7 +11,7 @@ from urllib.parse import unquote, urlsplit
 from services.config.apply import core_ids, system_disk, wipes
 from services.config.apply.plan import plan
 from services.config.apply.steps import Run
-from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
+from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote, User
 from services.config.errors import ConfigError
 from services.config.notice import Notice
 from services.config.predict import commands, open_cluster, shadow
@@ -157,25 +157,30 @@ def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Noti
         account = machine.accounts.users.get(user.name)
         if account is None or not user.exists or user.keys_only:
             continue
-        groups = machine.accounts.groups_of(account)
-        if desired.first_boot_only:
-            lost = [n for n, gid in groups.items() if n not in user.groups and gid != account.gid]
-            if user.groups and lost and user.name == DEFAULT_USER:
-                yield _lost_groups(user.name, lost)
+        if not desired.first_boot_only:
+            yield from _ineffective_keys(user, machine)
             continue
-        wanted_shell = machine.resolve(user.shell or account.shell)
-        differences = {
-            "groups": not groups.keys() >= set(user.groups),
-            "homedir": user.home not in (None, account.home),
-            "primary_group": user.primary_group not in (None, *groups),
-            "shell": wanted_shell != machine.resolve(account.shell),
-            "uid": user.uid not in (None, account.uid),
-        }
-        for key in (key for key, differs in differences.items() if differs):
-            text = (
-                f"`{key}` has no effect on {user.name}: a cloud-config sets it only for a new user"
-            )
-            yield Notice(text, (user.name, key))
+        groups = machine.accounts.groups_of(account)
+        lost = [n for n, gid in groups.items() if n not in user.groups and gid != account.gid]
+        if user.groups and lost and user.name == DEFAULT_USER:
+            yield _lost_groups(user.name, lost)
+
+
+def _ineffective_keys(user: User, machine: Simulation) -> Iterator[Notice]:
+    """Name the keys of a cloud-config that would change a user that exists already."""
+    account = machine.accounts.users[user.name]
+    groups = machine.accounts.groups_of(account)
+    wanted_shell = machine.resolve(user.shell or account.shell)
+    differences = {
+        "groups": not groups.keys() >= set(user.groups),
+        "homedir": user.home not in (None, account.home),
+        "primary_group": user.primary_group not in (None, *groups),
+        "shell": wanted_shell != machine.resolve(account.shell),
+        "uid": user.uid not in (None, account.uid),
+    }
+    for key in (key for key, differs in differences.items() if differs):
+        text = f"`{key}` has no effect on {user.name}: a cloud-config sets it only for a new user"
+        yield Notice(text, (user.name, key))
 
 
 def _lost_groups(name: str, lost: list[str]) -> Notice:

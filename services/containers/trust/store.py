@@ -37,13 +37,7 @@ def change(
         new = copy.deepcopy(old)
         yield new
         prefixes = policy.ours(new)
-        kinds = {prefix: policy.KINDS[rule["type"]] for prefix, rule in prefixes.items()}
-        urls = lookasides or {}
-        registries_yaml = registries.render(
-            registries.read(root),
-            sigstore=[prefix for prefix, kind in kinds.items() if kind == "sigstore"],
-            gpg={prefix: urls.get(prefix, "") for prefix, kind in kinds.items() if kind == "gpg"},
-        )
+        registries_yaml = _registries_yaml(root, new, lookasides or {})
         before_file = root / _BEFORE
         # The first key makes the default `reject`, and the removal of the last key undoes that.
         if prefixes and not policy.ours(old) and image_policy.accepts_anything(old["default"]):
@@ -62,9 +56,22 @@ def change(
             registries_file.unlink(missing_ok=True)
         if not prefixes:
             before_file.unlink(missing_ok=True)
-        for path in _key_paths(old) - _key_paths(new):
-            if policy.is_ours({"keyPath": path}):
-                (root / path.lstrip("/")).unlink(missing_ok=True)
+        _delete_unused_keys(root, old, new)
+
+
+def _registries_yaml(root: Path, new: Policy, urls: Mapping[str, str]) -> str:
+    kinds = {prefix: policy.KINDS[rule["type"]] for prefix, rule in policy.ours(new).items()}
+    return registries.render(
+        registries.read(root),
+        sigstore=[prefix for prefix, kind in kinds.items() if kind == "sigstore"],
+        gpg={prefix: urls.get(prefix, "") for prefix, kind in kinds.items() if kind == "gpg"},
+    )
+
+
+def _delete_unused_keys(root: Path, old: Policy, new: Policy) -> None:
+    for path in _key_paths(old) - _key_paths(new):
+        if policy.is_ours({"keyPath": path}):
+            (root / path.lstrip("/")).unlink(missing_ok=True)
 
 
 def rules(root: Path) -> list[dict[str, Any]]:
@@ -80,14 +87,15 @@ def rules(root: Path) -> list[dict[str, Any]]:
             rule = {"Transport": transport, "Prefix": scope, "Type": kind}
             if kind == "gpg":
                 rule["Lookaside"] = registries.lookaside(sections, scope)
-            paths = policy.key_paths(requirement)
-            if policy.is_ours(requirement):
-                listed += [{**rule, "Key": path, "Fingerprint": Path(path).stem} for path in paths]
-            elif paths:
-                listed += [{**rule, "Key": path} for path in paths]
-            else:
-                listed.append(rule)
+            listed += _for_each_key(rule, requirement)
     return listed
+
+
+def _for_each_key(rule: dict[str, Any], requirement: dict[str, Any]) -> list[dict[str, Any]]:
+    paths = policy.key_paths(requirement)
+    if policy.is_ours(requirement):
+        return [{**rule, "Key": path, "Fingerprint": Path(path).stem} for path in paths]
+    return [{**rule, "Key": path} for path in paths] or [rule]
 
 
 def _key_paths(rules: Policy) -> set[str]:

@@ -54,9 +54,7 @@ def run(*, as_json: bool) -> None:
 
 def rows(known: Catalog, releases: Releases, state: State) -> Iterator[dict[str, Any]]:
     """Yield the description of each release, newest first."""
-    ran = {releases.running, *(entry.previous for entry in state.history)}
-    ran |= {entry.version for entry in state.history if entry.result is Result.GOOD}
-    ran |= {release.version for release in releases.all if release.place is Place.KEPT}
+    ran = _versions_that_ran(releases, state)
     tried = {entry.version for entry in state.history if entry.result is Result.FAILED}
     versions = {*known.published, *known.withdrawn, *ran, *tried}
     versions |= {release.version for release in releases.all}
@@ -76,6 +74,13 @@ def rows(known: Catalog, releases: Releases, state: State) -> Iterator[dict[str,
             "bytes": local_release.size if local_release else 0,
             "problem": (local_release.problem or None) if local_release else None,
         }
+
+
+def _versions_that_ran(releases: Releases, state: State) -> set[Version]:
+    ran = {releases.running, *(entry.previous for entry in state.history)}
+    ran |= {entry.version for entry in state.history if entry.result is Result.GOOD}
+    ran |= {release.version for release in releases.all if release.place is Place.KEPT}
+    return ran
 
 
 def as_text(release_rows: Sequence[Mapping[str, Any]]) -> str:

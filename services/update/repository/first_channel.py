@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from services.lib.errors import StrakeError
@@ -64,14 +64,9 @@ def choose_channel(
         except StrakeError as error:
             unreachable[server] = error
             continue
-        for name in candidates:
-            has_carried = f"{name}-{running}.json" in roles
-            is_as_stable_as_server = candidates.index(name) <= candidates.index(server)
-            if has_carried and is_as_stable_as_server:
-                return name
-            if name in unreachable and _has_releases(name, roles):  # This server may lag behind.
-                message = f"{running} may be a release of {name}: {unreachable[name].message}"
-                raise UpdateError(message, _HINT)
+        as_stable_as_server = candidates[: candidates.index(server) + 1]
+        if name := _first_carrier(as_stable_as_server, running, roles, unreachable):
+            return name
         stabler = candidates[:-1]
         if not any(_has_releases(name, roles) for name in stabler):
             return default
@@ -79,6 +74,22 @@ def choose_channel(
         _, last_error = unreachable.popitem()
         raise last_error
     raise UpdateError(f"no channel has ever carried {running}, so none is chosen", _HINT)
+
+
+def _first_carrier(
+    channels: Sequence[str],
+    running: Version,
+    roles: Collection[str],
+    unreachable: Mapping[str, StrakeError],
+) -> str:
+    """Return the first of the channels that has carried `running`, or "". Raises UpdateError."""
+    for name in channels:
+        if f"{name}-{running}.json" in roles:
+            return name
+        if name in unreachable and _has_releases(name, roles):  # This server may lag behind.
+            message = f"{running} may be a release of {name}: {unreachable[name].message}"
+            raise UpdateError(message, _HINT)
+    return ""
 
 
 def _has_releases(channel: str, roles: Collection[str]) -> bool:
