@@ -1,4 +1,8 @@
-"""geard's deployment file: its rules and its JSON form. There is no I/O."""
+"""geard's deployment file: its rules and its JSON form. There is no I/O.
+
+geard is gear's predecessor. Each entry of the file's `Containers` becomes a `Component`, which runs
+as `Count` instances.
+"""
 
 from __future__ import annotations
 
@@ -184,6 +188,12 @@ def component_from_json(fields: Mapping[str, Any], files: Files | None = None) -
         file_variables=file_variables,
         secret_files=secret_files,
     )
+    _check_component(component)
+    return component
+
+
+def _check_component(component: Component) -> None:
+    template = component.template
     for port in template.ports:
         if not port.external and port not in component.mapped_ports:
             if port.protocol == "tcp":
@@ -191,7 +201,6 @@ def component_from_json(fields: Mapping[str, Any], files: Files | None = None) -
             raise Invalid(f"the UDP port {port.internal} needs a fixed external port")
     if component.is_job and (template.ports or template.settings.release or component.count > 1):
         raise Invalid("a container that runs once has no ports, release step or second instance")
-    return component
 
 
 def _component(document: object, number: int, files: Files | None) -> Component:
@@ -304,18 +313,22 @@ def _check_links(component: Component, components: Mapping[str, Component]) -> N
             raise Invalid(
                 f"{subject}, which is not in the deployment", f"use {', '.join(components)}"
             )
-        address_by_port = {port.internal: port.address for port in components[rule.to].mapped_ports}
-        if not address_by_port:
-            raise Invalid(f"{subject}, which has no PublicPorts")
-        if unknown := rule.ports.keys() - address_by_port.keys():
-            raise Invalid(f"{subject} on port {min(unknown)}, which is not in its PublicPorts")
-        bound_addresses = (
-            address_by_port[port] for port in rule.ports or address_by_port if address_by_port[port]
-        )
-        for address in bound_addresses:
-            if address.startswith("127.") or not is_ipv4(address):
-                hint = "to keep the port private, give both containers the same Networks instead"
-                raise Invalid(f"{subject}, but a link cannot reach its address {address}", hint)
+        _check_linked_ports(rule, components[rule.to], subject)
+
+
+def _check_linked_ports(rule: LinkRule, target: Component, subject: str) -> None:
+    address_by_port = {port.internal: port.address for port in target.mapped_ports}
+    if not address_by_port:
+        raise Invalid(f"{subject}, which has no PublicPorts")
+    if unknown := rule.ports.keys() - address_by_port.keys():
+        raise Invalid(f"{subject} on port {min(unknown)}, which is not in its PublicPorts")
+    bound_addresses = (
+        address_by_port[port] for port in rule.ports or address_by_port if address_by_port[port]
+    )
+    for address in bound_addresses:
+        if address.startswith("127.") or not is_ipv4(address):
+            hint = "to keep the port private, give both containers the same Networks instead"
+            raise Invalid(f"{subject}, but a link cannot reach its address {address}", hint)
 
 
 def _without_empty(**fields: object) -> dict[str, Any]:

@@ -370,28 +370,32 @@ class Rollout:
         - The step may be a job, such as a migration of /srv/db. A container that writes there and
           has yet to be updated is stopped, even if its new version writes there too.
         """
-        # Each change is noted for the undo before its request is sent. The host may carry out the
-        # request even if the response gets lost.
         for other in self.steps:
-            if not other.installed or (other.machine, other.name) == (step.machine, step.name):
-                continue
-            old = other.installed.container
-            is_leaving = other.action is Action.DELETE
-            is_outdated = other.action is Action.UPDATE and other not in self._journal.changed
-            if (is_leaving or is_outdated) and takes_endpoint(step, other.machine, old):
-                self._journal.touched[other.machine, other.name] = None
-                self._out_of_use.add((other.machine, other.name))
-                self._hosts.call(other.machine, "DELETE", other.name)
-            elif shares_data(step, other.machine, old):
-                # An old version must not write while a job changes its data.
-                is_migrated = is_outdated and step.action is Action.RUN
-                keeps_sharing = shares_data(step, other.machine, other.new_container)
-                if is_leaving or is_migrated or not keeps_sharing:
-                    self._stop(other.machine, other.name)
+            if (other.machine, other.name) != (step.machine, step.name):
+                self._end_if_in_the_way(other, step)
         self._check_copies(step)
         for transfer in step.transfers:
             if (step.machine, transfer.volume) not in self._journal.copied_volumes:
                 self._bring(transfer, step.machine)
+
+    def _end_if_in_the_way(self, other: Step, step: Step) -> None:
+        if not other.installed:
+            return
+        old = other.installed.container
+        is_leaving = other.action is Action.DELETE
+        is_outdated = other.action is Action.UPDATE and other not in self._journal.changed
+        if (is_leaving or is_outdated) and takes_endpoint(step, other.machine, old):
+            # This is noted for the undo before the request is sent. The host may carry out the
+            # request even if the response gets lost.
+            self._journal.touched[other.machine, other.name] = None
+            self._out_of_use.add((other.machine, other.name))
+            self._hosts.call(other.machine, "DELETE", other.name)
+        elif shares_data(step, other.machine, old):
+            # An old version must not write while a job changes its data.
+            is_migrated = is_outdated and step.action is Action.RUN
+            keeps_sharing = shares_data(step, other.machine, other.new_container)
+            if is_leaving or is_migrated or not keeps_sharing:
+                self._stop(other.machine, other.name)
 
     def _check_copies(self, step: Step) -> None:
         """Compare the copies that the user has made for a step with their originals.

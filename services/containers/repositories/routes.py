@@ -30,10 +30,7 @@ def create(request: Request) -> Response:
     settings = {FIELDS[key]: value for key, value in fields.items()}
     record = Repository(request.params["id"], urls.shown(location), **settings)
     if not record.path.exists():
-        for other in map(Repository, repository.names()):
-            if other.image == record.image:
-                message = f"the repository {other.name} already builds the images {record.image}"
-                raise Conflict(message, "choose another name")
+        _require_own_image(record)
         record = repository.create(record, location, request.progress)
         outcome = "is created"
     else:
@@ -54,6 +51,13 @@ def create(request: Request) -> Response:
                 "warning: that container keeps its ports; use gear install to change them"
             )
     return Response(record.to_json(), f"Repository {record.name} {outcome}\n", prefer_text=True)
+
+
+def _require_own_image(record: Repository) -> None:
+    for other in map(Repository, repository.names()):
+        if other.image == record.image:
+            message = f"the repository {other.name} already builds the images {record.image}"
+            raise Conflict(message, "choose another name")
 
 
 def delete(request: Request) -> Response:

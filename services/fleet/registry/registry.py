@@ -14,6 +14,7 @@ import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
+from typing import Any
 
 from services.fleet.events import AssignmentsObserved, MachineSet
 from services.fleet.goals import GoalDecision
@@ -52,6 +53,21 @@ def transaction(decision: Placement | Removal | GoalDecision) -> Change:
     if isinstance(decision, Removal):
         return changes.remove(decision)
     return goal_keys.for_decision(decision)
+
+
+def _set_cordon(fields: dict[str, Any], cordoned: bool | None, drain: Drain | None) -> None:
+    # Uncordoning ends a drain. An older release of fleet uncordons without removing the
+    # drain. So a drain on a machine that is not cordoned is removed too, because the next
+    # cordon would otherwise bring it back.
+    if cordoned is False or not fields.get("cordoned"):
+        fields.pop("drain", None)
+    if cordoned is not None:
+        fields["cordoned"] = cordoned
+    if drain is not None:
+        # A leader of base 2027-01-04 moves single writers unless it is told not to.
+        keeps_data = drain.keep_single_writers or not drain.force
+        drain = replace(drain, keep_single_writers=keeps_data)
+        fields |= {"cordoned": True, "drain": asdict(drain)}
 
 
 class Registry:
@@ -232,18 +248,7 @@ class Registry:
             item = next((entry for entry in items if entry.key == key), None)
             fields = changes.load(item.value) if item and item.value else {}
             fields["metadata"] = {**fields.get("metadata", {}), **metadata}
-            # Uncordoning ends a drain. An older release of fleet uncordons without removing the
-            # drain. So a drain on a machine that is not cordoned is removed too, because the next
-            # cordon would otherwise bring it back.
-            if cordoned is False or not fields.get("cordoned"):
-                fields.pop("drain", None)
-            if cordoned is not None:
-                fields["cordoned"] = cordoned
-            if drain is not None:
-                # A leader of base 2027-01-04 moves single writers unless it is told not to.
-                keeps_data = drain.keep_single_writers or not drain.force
-                drain = replace(drain, keep_single_writers=keeps_data)
-                fields |= {"cordoned": True, "drain": asdict(drain)}
+            _set_cordon(fields, cordoned, drain)
             guard = Guard(key, revision=item.revision if item else 0)
             if await self._commit(Change((guard,), ((key, changes.dump(fields)),))):
                 return
