@@ -91,9 +91,11 @@ def _links(root: Path) -> Iterator[tuple[os.DirEntry[str], str]]:
         for entry in _entries(f"{root}/{directory}"):
             wanted_by, _, relation = entry.name.rpartition(".")
             if relation in ("wants", "requires", "upholds") and "@." not in wanted_by:
-                for link in _entries(entry.path):
-                    if "@." not in link.name and link.is_symlink():
-                        yield link, wanted_by
+                yield from ((link, wanted_by) for link in _links_in(entry.path))
+
+
+def _links_in(directory: str) -> Iterator[os.DirEntry[str]]:
+    return (link for link in _entries(directory) if "@." not in link.name and link.is_symlink())
 
 
 def _is_owners(root: Path, link: os.DirEntry[str]) -> bool:

@@ -46,33 +46,32 @@ def mounts(
     """Return the mounts of an instruction. `source` returns the files that `from=` names."""
     if instruction.flag("network") not in ("", "default", "none"):
         raise ContainerfileError("RUN cannot use the host's network, because the build is hermetic")
-    mounted = []
-    for flag, value in instruction.flags:
-        if flag != "mount":
-            continue
-        options = mount_options(stage, value)
-        kind = options.get("type", "bind")
-        files = layers.empty()
-        top = ""
-        if kind not in ("bind", "cache", "tmpfs"):
-            raise ContainerfileError(
-                f"RUN --mount=type={kind} is not supported, because the build is hermetic",
-                "use bind, cache or tmpfs",
-            )
-        if not options.get("target"):
-            raise ContainerfileError("RUN --mount needs target=PATH")
-        if kind == "bind" or "from" in options:
-            files = dict(source(options.get("from", "")))
-            wanted = options.get("source", "")
-            top = real_path(files, wanted) or ""
-            if real_path(files, wanted) not in files:
-                raise ContainerfileError(f"the source of the mount, {wanted}, does not exist")
-        tree = layers.empty()
-        for path in (top, *layers.below(files, top)):
-            inner = layers.normalized(f"content/{path[len(top) :]}")
-            tree[inner] = replace(files[path], path=inner)
-        mounted.append(Mount(stage.absolute(options["target"]), tree))
-    return mounted
+    return [_mount(stage, value, source) for flag, value in instruction.flags if flag == "mount"]
+
+
+def _mount(stage: Stage, flag: str, source: Callable[[str], Mapping[str, Node]]) -> Mount:
+    options = mount_options(stage, flag)
+    kind = options.get("type", "bind")
+    files = layers.empty()
+    top = ""
+    if kind not in ("bind", "cache", "tmpfs"):
+        raise ContainerfileError(
+            f"RUN --mount=type={kind} is not supported, because the build is hermetic",
+            "use bind, cache or tmpfs",
+        )
+    if not options.get("target"):
+        raise ContainerfileError("RUN --mount needs target=PATH")
+    if kind == "bind" or "from" in options:
+        files = dict(source(options.get("from", "")))
+        wanted = options.get("source", "")
+        top = real_path(files, wanted) or ""
+        if real_path(files, wanted) not in files:
+            raise ContainerfileError(f"the source of the mount, {wanted}, does not exist")
+    tree = layers.empty()
+    for path in (top, *layers.below(files, top)):
+        inner = layers.normalized(f"content/{path[len(top) :]}")
+        tree[inner] = replace(files[path], path=inner)
+    return Mount(stage.absolute(options["target"]), tree)
 
 
 def mount_options(stage: Stage, flag: str) -> dict[str, str]:

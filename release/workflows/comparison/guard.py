@@ -397,12 +397,17 @@ def _pairs_for_lines(current: Sequence[_InChannel]) -> Iterator[tuple[_InChannel
 def _pairs_for_hotfixes(current: Sequence[_InChannel]) -> Iterator[tuple[_InChannel, _InChannel]]:
     """Yield the third kind of `_pairs_to_compare`."""
     for channel, newest in current:
-        for offer in replaced(channel, newest.version):
-            is_still_served = newest.rollout < 100 or offer.since > newest.since
-            if offer.version.branch and is_still_served:
-                for other, release in current:
-                    if release.version.build > offer.version.build:
-                        yield (channel, offer), (other, release)
+        for offer in _served_hotfixes(channel, newest):
+            for other, release in current:
+                if release.version.build > offer.version.build:
+                    yield (channel, offer), (other, release)
+
+
+def _served_hotfixes(channel: Channel, newest: Offer) -> Iterator[Offer]:
+    for offer in replaced(channel, newest.version):
+        is_still_served = newest.rollout < 100 or offer.since > newest.since
+        if offer.version.branch and is_still_served:
+            yield offer
 
 
 def _earlier(channel: Channel, version: Version) -> list[Version]:

@@ -53,19 +53,16 @@ def of_tests(status: int, reports: Iterable[Path], excerpt: str) -> Verdict:
         cases = [case for path in reports for case in ET.parse(path).iter("testcase")]
     except ET.ParseError:
         return Verdict(Outcome.FAILED, "its JUnit XML is malformed", excerpt)
-    failed = [
-        case for case in cases if case.find("failure") is not None or case.find("error") is not None
-    ]
-    if failed:
+    if failed := _having(cases, "failure", "error"):
         return Verdict(Outcome.FAILED, _names(failed), excerpt)
     if status != 0:
         return of_status(status, excerpt)
     if not cases:
         return Verdict(Outcome.FAILED, "no test ran", excerpt)
-    if skipped := [case for case in cases if case.find("skipped") is not None]:
+    if skipped := _having(cases, "skipped"):
         return Verdict(Outcome.SKIPPED, _names(skipped), excerpt)
     marker = f"properties/property[@name='{RETRY_PROPERTY}']"
-    if retried := [case for case in cases if case.find(marker) is not None]:
+    if retried := _having(cases, marker):
         return Verdict(Outcome.RETRIED, f"second try of {_names(retried)}")
     return Verdict(Outcome.PASSED)
 
@@ -80,6 +77,11 @@ def of_consoles(evidence: Path, expected: Collection[str]) -> Verdict | None:
                     if pattern.search(line):
                         return Verdict(Outcome.FAILED, f"{what} in {path.name}", line.strip())
     return None
+
+
+def _having(cases: Sequence[ET.Element], *paths: str) -> list[ET.Element]:
+    """Return the test cases that have an element at one of the paths."""
+    return [case for case in cases if any(case.find(path) is not None for path in paths)]
 
 
 def _names(cases: Sequence[ET.Element]) -> str:

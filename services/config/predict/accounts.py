@@ -39,25 +39,29 @@ class Accounts:
     @classmethod
     def parse(cls, read: Callable[[str], str]) -> Accounts:
         """Parse the files that `read` returns. Like the C library, skip malformed lines."""
-
-        def rows(path: str, count: int) -> Iterator[list[str]]:
-            split = (line.split(":") for line in read(path).splitlines())
-            return (row for row in split if len(row) == count)
-
         accounts = cls()
-        for name, _, uid, gid, _, home, shell in rows("/etc/passwd", 7):
+        accounts._add_users(read("/etc/passwd"))
+        accounts._add_passwords(read("/etc/shadow"))
+        accounts._add_groups(read("/etc/group"))
+        return accounts
+
+    def _add_users(self, text: str) -> None:
+        for name, _, uid, gid, _, home, shell in _rows(text, 7):
             if is_number(uid) and is_number(gid):
-                accounts.users.setdefault(name, Account(name, int(uid), int(gid), home, shell))
-        for name, password, changed, *_, expires, _ in rows("/etc/shadow", 9):
-            if user := accounts.users.get(name):
+                self.users.setdefault(name, Account(name, int(uid), int(gid), home, shell))
+
+    def _add_passwords(self, text: str) -> None:
+        for name, password, changed, *_, expires, _ in _rows(text, 9):
+            if user := self.users.get(name):
                 user.password = password
                 user.must_change_password = changed == "0"
                 user.expires = int(expires) if is_number(expires) else None
-        for name, _, gid, members in rows("/etc/group", 4):
+
+    def _add_groups(self, text: str) -> None:
+        for name, _, gid, members in _rows(text, 4):
             if is_number(gid):
-                accounts.groups.setdefault(name, int(gid))
-                accounts.members[name] = set(members.split(","))
-        return accounts
+                self.groups.setdefault(name, int(gid))
+                self.members[name] = set(members.split(","))
 
     def uid(self, name: str) -> int | None:
         """Return the UID of a user, or None if the user does not exist."""
@@ -82,6 +86,11 @@ class Accounts:
     def user_name(self, uid: int) -> str:
         """Return the name of the user with this UID, or the number if there is none."""
         return next((user.name for user in self.users.values() if user.uid == uid), str(uid))
+
+
+def _rows(text: str, field_count: int) -> Iterator[list[str]]:
+    split = (line.split(":") for line in text.splitlines())
+    return (row for row in split if len(row) == field_count)
 
 
 def is_number(text: str) -> bool:

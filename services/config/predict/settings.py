@@ -33,39 +33,50 @@ def _is_ip(text: str) -> bool:
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the settings of etcd and fleet that keep them from starting or working."""
     for unit, prefix in (("etcd.service", "ETCD_"), ("fleet.service", "FLEET_")):
-        if not setup.units.path(unit).startswith("/usr/"):
-            continue  # the config's own unit can run any program
-        values = {k: v for k, v in environment(unit, setup).items() if k.startswith(prefix) and v}
-        starts = setup.units.values(unit, "Service", "ExecStart")
-        if any(not re.match(r"\S*(?:etcd|fleet)", command) for command in starts):
-            continue
-        has_flags = any(" -" in command for command in starts)
-        for name, reason in problems(values, has_flags=has_flags):
-            yield Notice(f"{unit} does not start: {reason}", clues(name))
-        for name, text in _ignored(values):
-            yield Notice(text, clues(name))
-        yield from _tls_files(unit, values, setup)
-        address = _example(values.get("FLEET_PUBLIC_IP", ""))
-        if address and not _UNEXPANDED.search(address) and not _is_host(address):
-            text = f"FLEET_PUBLIC_IP={address} is not an IP address, so `fleetctl ssh` fails"
-            yield Notice(text, clues("FLEET_PUBLIC_IP"))
+        yield from _check_unit(unit, prefix, setup)
+
+
+def _check_unit(unit: str, prefix: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    if not setup.units.path(unit).startswith("/usr/"):
+        return  # the config's own unit can run any program
+    values = {k: v for k, v in environment(unit, setup).items() if k.startswith(prefix) and v}
+    starts = setup.units.values(unit, "Service", "ExecStart")
+    if any(not re.match(r"\S*(?:etcd|fleet)", command) for command in starts):
+        return
+    has_flags = any(" -" in command for command in starts)
+    for name, reason in problems(values, has_flags=has_flags):
+        yield Notice(f"{unit} does not start: {reason}", clues(name))
+    for name, text in _ignored(values):
+        yield Notice(text, clues(name))
+    yield from _tls_files(unit, values, setup)
+    address = _example(values.get("FLEET_PUBLIC_IP", ""))
+    if address and not _UNEXPANDED.search(address) and not _is_host(address):
+        text = f"FLEET_PUBLIC_IP={address} is not an IP address, so `fleetctl ssh` fails"
+        yield Notice(text, clues("FLEET_PUBLIC_IP"))
 
 
 def _tls_files(unit: str, values: Values, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the certificates and keys that do not exist, or that etcd may not read."""
-    machine = setup.machine
     for name, path in values.items():
         if not (re.search("(?:CA|CERT|KEY)_?FILE$", name) and path.startswith("/")):
             continue
         if setup.lacks(path):
             yield Notice(f"{unit} needs {path}, which this config does not write", clues(name))
-        elif unit == "etcd.service" and (user := machine.accounts.users.get("etcd")):
-            users = setup.units.values(unit, "Service", "User")
-            runs_as_etcd = not users or users[-1] == "etcd"
-            obstacle = machine.obstacle(user, path, os.R_OK) if machine.stat(path) else ""
-            if obstacle and runs_as_etcd and not setup.may_create("chown"):
-                text = f"{unit} does not start: the user etcd may not read {obstacle}"
-                yield Notice(text, clues(name))
+        elif unit == "etcd.service" and (obstacle := _obstacle_for_etcd(path, setup)):
+            text = f"{unit} does not start: the user etcd may not read {obstacle}"
+            yield Notice(text, clues(name))
+
+
+def _obstacle_for_etcd(path: str, setup: ProvisionedMachine) -> str:
+    """Return what keeps etcd.service from reading a file, or ""."""
+    machine = setup.machine
+    user = machine.accounts.users.get("etcd")
+    if user is None:
+        return ""
+    users = setup.units.values("etcd.service", "Service", "User")
+    runs_as_etcd = not users or users[-1] == "etcd"
+    obstacle = machine.obstacle(user, path, os.R_OK) if machine.stat(path) else ""
+    return obstacle if obstacle and runs_as_etcd and not setup.may_create("chown") else ""
 
 
 def problems(values: Values, *, has_flags: bool = False) -> Iterator[tuple[str, str]]:

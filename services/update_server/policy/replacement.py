@@ -143,12 +143,14 @@ def choose(
         was_reached = version in had or not is_newer(version, newest)
         is_left = halt is not None or is_withdrawn or was_reached
         if in_channel and is_left and is_newer(version, rollout.version):
-            if halt is None or halt.paused:
-                halt = Halt(version, time=0, cancelled=True)
-            left_behind[version] = replace(
-                halt, time=rollout.created_at, back_to=rollout.version, recalled=False
-            )
+            left_behind[version] = _halt_by_downgrade(version, halt, rollout)
     return halts.extend(group, left_behind)
+
+
+def _halt_by_downgrade(version: str, halt: Halt | None, downgrade: Rollout) -> Halt:
+    if halt is None or halt.paused:
+        halt = Halt(version, time=0, cancelled=True)
+    return replace(halt, time=downgrade.created_at, back_to=downgrade.version, recalled=False)
 
 
 def outlasts(group: Group, rollout: Rollout, version: str) -> bool:

@@ -40,6 +40,10 @@ def merged(base: Value, override: Value, keys: Sequence[str] = ()) -> Value:
         if base.is_list:
             override.refuse("it must be a list, as in the earlier file")
         return override
+    return _merged_mappings(base, override, keys)
+
+
+def _merged_mappings(base: Value, override: Value, keys: Sequence[str]) -> Value:
     entries = base.entries()
     for key, value in override.entries_and_resets().items():
         entries[key] = merged(entries[key], value, (*keys, key)) if key in entries else value

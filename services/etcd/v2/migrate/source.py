@@ -145,7 +145,13 @@ def _replay(log: wal.Log, source: Source, is_shifted: bool) -> None:
             "was restarted, which changes the results of in-order and prevIndex requests: check "
             f"{listed(uncertain)}, or import the data directory"
         )
-    uncommitted = log.entries[log.committed :]
+    _replay_uncommitted(log.entries[log.committed :], source)
+    if log.torn:
+        source.warnings.append(f"an incomplete write was ignored: {log.torn}")
+
+
+def _replay_uncommitted(uncommitted: list[wal.Entry], source: Source) -> None:
+    tree = source.tree
     if len(tree.children(*replay.MEMBERS)) == 1:  # A sole member commits whatever it has logged.
         for entry in uncommitted:
             replay.apply(tree, entry)
@@ -155,8 +161,6 @@ def _replay(log: wal.Log, source: Source, is_shifted: bool) -> None:
             f"{listed(b'/' + b'/'.join(parts[1:]) for parts in paths)}; to be sure of them, stop "
             "the member with SIGTERM while its cluster has a quorum"
         )
-    if log.torn:
-        source.warnings.append(f"an incomplete write was ignored: {log.torn}")
 
 
 def _has_v3_keys(database: Path) -> bool:
