@@ -58,10 +58,13 @@ class Switch:
                     continue
                 # A port is not removed when its system stops. Frames sent to it are dropped.
                 with contextlib.suppress(OSError):
-                    frame = source.recv(_MAX_FRAME_BYTES)
-                    mac_table[frame[_SOURCE]] = source
-                    known = mac_table.get(frame[_DESTINATION])
-                    for port in (known,) if known else self._ports:
-                        if port is not source:
-                            with contextlib.suppress(OSError):
-                                port.send(frame)
+                    self._forward(source, mac_table)
+
+    def _forward(self, source: socket.socket, mac_table: dict[bytes, socket.socket]) -> None:
+        frame = source.recv(_MAX_FRAME_BYTES)
+        mac_table[frame[_SOURCE]] = source
+        known = mac_table.get(frame[_DESTINATION])
+        for port in (known,) if known else self._ports:
+            if port is not source:
+                with contextlib.suppress(OSError):
+                    port.send(frame)

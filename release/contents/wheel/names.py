@@ -97,20 +97,24 @@ def _rewritable_nodes(tree: ast.AST) -> Iterator[_RewritableNode]:
             yield from _rewritable_nodes(node)
 
 
+def _renamed_from_import(node: ast.ImportFrom, text: str, error_message: str) -> str:
+    if node.level or not node.module:
+        return text
+    for alias in node.names:
+        moved = MOVED.get(f"{node.module}.{alias.name}")
+        if moved and len(node.names) > 1:
+            raise WheelError(error_message, f"import {alias.name} in a line of its own")
+        if moved:
+            package, _, name = moved.rpartition(".")
+            return f"from {package} import {name} as {alias.asname or alias.name}"
+    return _FROM.sub(f"from {installed_name(node.module)}", text, count=1)
+
+
 def _renamed_import(node: ast.Import | ast.ImportFrom, text: str, where: str) -> str:
     """Rewrite an import so that it binds the same names. Raises WheelError if impossible."""
     message = f"{where}:{node.lineno}: this import cannot be renamed"
     if isinstance(node, ast.ImportFrom):
-        if node.level or not node.module:
-            return text
-        for alias in node.names:
-            moved = MOVED.get(f"{node.module}.{alias.name}")
-            if moved and len(node.names) > 1:
-                raise WheelError(message, f"import {alias.name} in a line of its own")
-            if moved:
-                package, _, name = moved.rpartition(".")
-                return f"from {package} import {name} as {alias.asname or alias.name}"
-        return _FROM.sub(f"from {installed_name(node.module)}", text, count=1)
+        return _renamed_from_import(node, text, message)
     if all(installed_name(alias.name) == alias.name for alias in node.names):
         return text
     if len(node.names) > 1 or not node.names[0].asname:

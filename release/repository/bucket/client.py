@@ -416,16 +416,20 @@ def _explain(url: str, what: str, text: str, is_denied: bool) -> BucketError:
             "use a server that honours conditional writes",
         )
     if "status code: 400" in line and code not in ("", "RequestTimeout", "IncompleteBody"):
-        found = _MESSAGE.search(line)
-        message = printable(" ".join(html.unescape(found[1]).split())) if found else "bad request"
-        wants_checksum = re.search("content-md5|x-amz-checksum", message, re.IGNORECASE)
-        kind = ChecksumRequiredError if wants_checksum else BucketError
-        return kind(f"{what}: {message} ({code})", "check the bucket's settings and the login")
+        return _bad_request(what, line, code)
     reason = " ".join(line.partition("<?xml")[0].split()).rstrip(":")
     return NoReplyError(
         f"{what}: {reason[:300]}{f' ({code})' if code else ''}",
         "check the network and the endpoint, then run the command again",
     )
+
+
+def _bad_request(what: str, line: str, code: str) -> BucketError:
+    found = _MESSAGE.search(line)
+    message = printable(" ".join(html.unescape(found[1]).split())) if found else "bad request"
+    wants_checksum = re.search("content-md5|x-amz-checksum", message, re.IGNORECASE)
+    kind = ChecksumRequiredError if wants_checksum else BucketError
+    return kind(f"{what}: {message} ({code})", "check the bucket's settings and the login")
 
 
 def _attributes(key: str, sha256: str) -> dict[str, str]:

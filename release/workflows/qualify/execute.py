@@ -96,6 +96,10 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
         if row is None:
             return Verdict(Outcome.NOT_APPLICABLE, "the release's source does not have this check")
         job = replace(job, row=row)
+    return _run(job, setting, cwd, directory, tick)
+
+
+def _run(job: Job, setting: Setting, cwd: Path, directory: Path, tick: Tick) -> Verdict:
     (directory / EVIDENCE).mkdir(parents=True)
     reports = directory
     if _runs_under_pants(job, setting):

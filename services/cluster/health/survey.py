@@ -122,14 +122,7 @@ class Surveyor:
             members = [self._match(entry, replies) for entry in self._listed]
             peer_ports = [urlsplit(_peer_url(entry)).port for entry in self._listed]
         else:
-            # No member list has ever arrived, so each configured URL stands for one member. The
-            # loopback address probably repeats one of the others, and is shown only if it is alone.
-            # The peer port is assumed only beside the standard client port; 0 means unknown.
-            members = [reply.member for reply in replies.values()]
-            members = [member for member in members if member.host != "127.0.0.1"] or members
-            peer_ports = [
-                PEER_PORT if urlsplit(member.url).port == CLIENT_PORT else 0 for member in members
-            ]
+            members, peer_ports = _unlisted(replies)
         members = list(await until_first_error(*map(_with_peer_port, members, peer_ports)))
         return sorted(members, key=lambda member: (member.host, member.url))
 
@@ -248,6 +241,18 @@ class _Session:
         with suppress(ValueError):
             json_api.result(response)  # It raises etcd's own reason.
         raise ResponseError(response.status, f"status {response.status}")
+
+
+def _unlisted(replies: dict[str, _Reply]) -> tuple[list[EtcdMember], list[int | None]]:
+    # No member list has ever arrived, so each configured URL stands for one member. The
+    # loopback address probably repeats one of the others, and is shown only if it is alone.
+    # The peer port is assumed only beside the standard client port; 0 means unknown.
+    members = [reply.member for reply in replies.values()]
+    members = [member for member in members if member.host != "127.0.0.1"] or members
+    peer_ports: list[int | None] = [
+        PEER_PORT if urlsplit(member.url).port == CLIENT_PORT else 0 for member in members
+    ]
+    return members, peer_ports
 
 
 def _peer_url(entry: Json, default: str = "") -> str:

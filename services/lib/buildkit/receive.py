@@ -107,14 +107,8 @@ class TreeWriter:
         Raises:
             BuildKitError: the entry is not inside the tree, or a directory is in its place.
         """
-        parent, slash, name = info.path.rpartition(b"/")
-        has_known_parent = not slash or self._has_entry(parent, stat.S_IFDIR)
-        inside = has_known_parent and name not in (b"", b".", b"..")
         kind = stat.S_IFMT(modes.from_go(info.mode))
-        hard_link = kind == stat.S_IFREG and info.link
-        if hard_link and not self._has_entry(info.link, stat.S_IFREG):
-            inside = False
-        if not inside or info.path in self._entries or b"\0" in info.path:
+        if not self._is_valid(info, kind):
             raise BuildKitError(f"the daemon sent the invalid entry {os.fsdecode(info.path)!r}")
         number = len(self._entries)
         path = self._path(info.path)
@@ -131,20 +125,32 @@ class TreeWriter:
             path.unlink(missing_ok=True)
             path.mkdir(0o700)
             return None
-        path = path.with_name(f"{self._prefix}{number}")
+        self._stage(info, kind, path.with_name(f"{self._prefix}{number}"))
+        if kind == stat.S_IFREG and not info.link and info.size:
+            self._waiting[number] = info
+            return number
+        return None
+
+    def _is_valid(self, info: Stat, kind: int) -> bool:
+        """Return whether an entry is new and inside the tree, as is the target of a hard link."""
+        parent, slash, name = info.path.rpartition(b"/")
+        has_known_parent = not slash or self._has_entry(parent, stat.S_IFDIR)
+        inside = has_known_parent and name not in (b"", b".", b"..")
+        if kind == stat.S_IFREG and info.link and not self._has_entry(info.link, stat.S_IFREG):
+            return False
+        return inside and info.path not in self._entries and b"\0" not in info.path
+
+    def _stage(self, info: Stat, kind: int, path: Path) -> None:
+        """Create an entry that is no directory, without content, under the temporary `path`."""
         self._staged[info.path] = path
         if kind == stat.S_IFLNK:
             path.symlink_to(os.fsdecode(info.link))
-        elif hard_link:
-            os.link(self._staged[info.link], path, follow_symlinks=False)
         elif kind != stat.S_IFREG:
             os.mknod(path, kind | 0o600, os.makedev(info.major, info.minor))
+        elif info.link:
+            os.link(self._staged[info.link], path, follow_symlinks=False)
         else:
             path.touch(0o600, exist_ok=False)
-            if info.size:
-                self._waiting[number] = info
-                return number
-        return None
 
     def write(self, number: int, data: bytes) -> None:
         """Append to a requested file. Empty data completes it."""

@@ -36,6 +36,12 @@ def choose_built(
         if choice.offer is not None:
             require_built(choice.offer, architecture)
         return choice
+    return _choose_among_built(channel, criteria, architecture)
+
+
+def _choose_among_built(
+    channel: Channel, criteria: ReleaseCriteria, architecture: Architecture
+) -> ReleaseChoice:
     built = [offer for offer in channel.offers if architecture.name in offer.architecture_names]
     # A barrier (a release that must be installed first) stays in the list even without a build,
     # because it must hold the later releases back.

@@ -115,8 +115,7 @@ def _crashing(units: Sequence[str]) -> set[str]:
             usage = shown.get("CPUUsageNSec", "")
             before = used.get(unit)
             used[unit] = int(usage) if usage.isdigit() else 0
-            was_restarted = shown.get("NRestarts", "0") != "0"
-            if was_restarted or shown.get("Result", "success") != "success":
+            if _has_crashed(shown):
                 failed.add(unit)
             is_idle = before is not None and 0 <= used[unit] - before < _IDLE_NS
             if unit in failed or is_idle:
@@ -125,6 +124,11 @@ def _crashing(units: Sequence[str]) -> set[str]:
             break
         time.sleep(_POLL_S)
     return failed
+
+
+def _has_crashed(shown: Mapping[str, str]) -> bool:
+    was_restarted = shown.get("NRestarts", "0") != "0"
+    return was_restarted or shown.get("Result", "success") != "success"
 
 
 def _log(unit: str) -> str:

@@ -108,16 +108,20 @@ def printf(template: str, *values: object) -> str:
         value = next(operands)
         if verb in _NUMERIC_VERBS.get(type(value), ""):
             return match[0] % value
-        if verb in "sv" or (verb == "t" and isinstance(value, bool)):
-            text = text_of(value)
-        elif isinstance(value, str) and verb == "q":
-            text = gotext.quote(to_bytes(value))
-        elif isinstance(value, str) and verb in "xX":
-            text = to_bytes(value).hex() if verb == "x" else to_bytes(value).hex().upper()
-        else:
-            raise TemplateError(f"printf cannot format {type_name(type(value))} with %{verb}")
+        text = _text_for(verb, value)
         text = text[: int(precision[1:])] if precision else text
         size = int(width or 0)
         return text.ljust(size) if "-" in flags else text.rjust(size, "0" if "0" in flags else " ")
 
     return _VERB.sub(replacement, template)
+
+
+def _text_for(verb: str, value: object) -> str:
+    """Format a value that is not printed as a number. `verb` is the letter after `%`."""
+    if verb in "sv" or (verb == "t" and isinstance(value, bool)):
+        return text_of(value)
+    if isinstance(value, str) and verb == "q":
+        return gotext.quote(to_bytes(value))
+    if isinstance(value, str) and verb in "xX":
+        return to_bytes(value).hex() if verb == "x" else to_bytes(value).hex().upper()
+    raise TemplateError(f"printf cannot format {type_name(type(value))} with %{verb}")
