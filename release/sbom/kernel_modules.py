@@ -1,4 +1,7 @@
-"""SBOM components for a brand's kernel modules, from the outputs of their build step."""
+"""SBOM components for a brand's kernel modules, from the outputs of their build step.
+
+A DKMS package is a Debian package with the source of a driver. A purl is a package URL.
+"""
 
 from __future__ import annotations
 
@@ -68,10 +71,7 @@ def describe(
             path = step.build / f"{driver.name}.deb"
             path.write_bytes(content(built.files(module_bundle.PACKAGES), path.name))
             packages[name] = debs.describe({name: path}, jobs=1)[name]
-            component = _of_package(path, packages[name], system)
-            if driver.path:
-                # A purl would make scanners take a vendor's package for one of Debian's.
-                component = replace(component, role=Role.OWN, purl="", source=None)
+            component = _of_package(path, packages[name], system, is_vendors=bool(driver.path))
         origins.add(facts["origin"])
         driver_nodes = (node for node in nodes if node.origin == facts["origin"])
         components.append(
@@ -86,11 +86,16 @@ def describe(
     return Described(tuple(components), packages, frozenset(origins), tuple(others))
 
 
-def _of_package(path: Path, info: debs.PackageInfo, system: Component | None) -> Component:
+def _of_package(
+    path: Path, info: debs.PackageInfo, system: Component | None, *, is_vendors: bool
+) -> Component:
     name = info.metadata.name
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
     entry = {"name": name, "arch": Deb(path).control().get("architecture", "all"), "sha256": digest}
     (component,) = collect.packages({name: info}, [entry], {}, system)
+    if is_vendors:
+        # A purl would make scanners take a vendor's package for one of Debian's.
+        component = replace(component, role=Role.OWN, purl="", source=None)
     return replace(component, links=())
 
 

@@ -19,7 +19,7 @@ from dataclasses import replace
 from services.cluster.ca import etcd_members, permissions, records, rotation
 from services.cluster.ca.etcd_auth import key_range
 from services.cluster.ca.member import Member
-from services.cluster.ca.records import MEMBER, Record
+from services.cluster.ca.records import MEMBER, Enrollment, Record
 from services.fleet.api.routes import Request, RequestError, reply
 from services.fleet.registry import Change, Guard, StoreError, changes
 from services.fleet.registry.gateway import GatewayStore
@@ -59,13 +59,7 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
         revoked_tokens: list[str] = []
         deletions: dict[str, Record | None] = {}
         if not enrollment.revoked:
-            enrollment = replace(enrollment, revoked=time.time())
-            if enrollment.role == MEMBER:
-                # Record the newest CA whose key the evicted member may have. The leader then
-                # replaces that CA. A rotation revokes all tokens, so the response lists them all.
-                newest_ca = state.rotation.ca if state.rotation else state.trust.issuer
-                enrollment = replace(enrollment, issuer=newest_ca)
-                revoked_tokens = sorted(state.tokens)
+            enrollment, revoked_tokens = _revoked(enrollment, state)
         if enrollment.token in state.tokens and not keep_token:
             deletions[records.TOKENS + enrollment.token] = None
             # A member has a token if it joined as a worker. Then the list has that token already.
@@ -80,6 +74,16 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
     # cluster's CA, and the new one is self-signed. The response warns the owner of that change.
     loses_owners_ca = enrollment.role == MEMBER and rotation.has_own_ca(member)
     return reply({"revokedTokens": revoked_tokens, "losesOwnCA": loses_owners_ca})
+
+
+def _revoked(enrollment: Enrollment, state: records.State) -> tuple[Enrollment, list[str]]:
+    """Return the record of an evicted machine, and the tokens that a rotation will then revoke."""
+    enrollment = replace(enrollment, revoked=time.time())
+    if enrollment.role != MEMBER:
+        return enrollment, []
+    # Record the newest CA whose key the evicted member may have. The leader then replaces that CA.
+    newest_ca = state.rotation.ca if state.rotation else state.trust.issuer
+    return replace(enrollment, issuer=newest_ca), sorted(state.tokens)
 
 
 async def remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> None:

@@ -153,18 +153,7 @@ class Renewal:
         trust = self._trust
         # A renewal that is due checks the access anyway.
         if self._must_check_access and self._seconds_to_renewal(own, trust) > 0:
-            self._must_check_access = False
-            try:
-                trust = (await self._ask_member(own, issue=False)).trust
-            except JoinError as error:
-                # An eviction (REVOKED) is always an error, and so is a permanent refusal of a
-                # worker. If a member is refused for another reason, it has only not registered in
-                # etcd yet. A temporary failure, such as an unreachable member, is ignored too.
-                is_refused_worker = error.permanent and not own.is_member
-                if error.status == REVOKED or is_refused_worker:
-                    self._must_check_access = True
-                    raise
-            trust = self._trust or trust  # What the watch has seen meanwhile takes precedence.
+            trust = await self._check_access(own, trust)
         if trust and trust.bundle:
             own = self._install(own, trust)
             if own.is_member:
@@ -175,13 +164,31 @@ class Renewal:
                 return wait
             await self._renew(own)
             own = _identity(self._paths)
-            # No certificate outlasts its CA. If the new one is due already, the CA is about to
-            # expire, and renewing again at once would not help.
-            if self._seconds_to_renewal(own, trust=None) <= 0:
-                self._not_before = time.monotonic() + min(own.certificate_lifetime / 10, 3600)
-            else:
-                self._not_before = time.monotonic() + _MIN_RETRY_S
+            pause = self._pause_after_renewal(own)
+            self._not_before = time.monotonic() + pause
         return max(0.0, self._seconds_to_renewal(own, trust))
+
+    async def _check_access(self, own: Identity, trust: Trust | None) -> Trust | None:
+        """Ask a member whether this machine still belongs, and return the newest `Trust`."""
+        self._must_check_access = False
+        try:
+            trust = (await self._ask_member(own, issue=False)).trust
+        except JoinError as error:
+            # An eviction (REVOKED) is always an error, and so is a permanent refusal of a
+            # worker. If a member is refused for another reason, it has only not registered in
+            # etcd yet. A temporary failure, such as an unreachable member, is ignored too.
+            is_refused_worker = error.permanent and not own.is_member
+            if error.status == REVOKED or is_refused_worker:
+                self._must_check_access = True
+                raise
+        return self._trust or trust  # What the watch has seen meanwhile takes precedence.
+
+    def _pause_after_renewal(self, own: Identity) -> float:
+        # No certificate outlasts its CA. If the new one is due already, the CA is about to expire,
+        # and renewing again at once would not help.
+        if self._seconds_to_renewal(own, trust=None) <= 0:
+            return min(own.certificate_lifetime / 10, 3600)
+        return _MIN_RETRY_S
 
     def _seconds_to_renewal(self, own: Identity, trust: Trust | None) -> float:
         """Return the seconds until the certificate is due, which are 0 or less if it is due now.

@@ -120,20 +120,11 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
     owners = snapshot.under(OWNERS)
     mine = [name for name in present if _is_mine(snapshot, name, claim, secure)]
     once_owned = [name for name in owners if snapshot.last_owner(name) == claim.machine]
-    # `subnet_of` gives None for a name that is not a subnet.
-    others = filter(None, (leases.subnet_of(name) for name in present if name not in mine))
-    taken = [*claim.avoid, *(subnet for subnet in others if subnet.subnet_of(config.network))]
+    taken = _taken(config, claim, [name for name in present if name not in mine])
     reserved = [name for name in mine if not present[name].lease]
-    preferred = (
-        *map(leases.subnet_of, reserved),
-        *(subnet for subnet in map(leases.subnet_of, mine) if subnet == claim.previous),
-        *map(leases.subnet_of, mine),
-        claim.previous,
-        *map(leases.subnet_of, once_owned),
-    )
     usable = (
         option
-        for option in preferred
+        for option in _preferred(reserved, mine, once_owned, claim)
         if option and config.admits(option) and not any(map(option.overlaps, taken))
     )
     subnet = next(usable, None) or _pick(config, taken, owners, claim)
@@ -142,6 +133,25 @@ def choose(snapshot: Snapshot, config: NetworkConfig, claim: Claim, *, secure: b
     return Choice(
         subnet,
         tuple(own_name for own_name in dict.fromkeys((*mine, *once_owned)) if own_name not in kept),
+    )
+
+
+def _taken(config: NetworkConfig, claim: Claim, others: Sequence[str]) -> list[IPv4Network]:
+    """Return the machine's own networks, and the subnets with the names `others`."""
+    # `subnet_of` gives None for a name that is not a subnet.
+    subnets = filter(None, map(leases.subnet_of, others))
+    return [*claim.avoid, *(subnet for subnet in subnets if subnet.subnet_of(config.network))]
+
+
+def _preferred(
+    reserved: Sequence[str], mine: Sequence[str], once_owned: Sequence[str], claim: Claim
+) -> tuple[IPv4Network | None, ...]:
+    return (
+        *map(leases.subnet_of, reserved),
+        *(subnet for subnet in map(leases.subnet_of, mine) if subnet == claim.previous),
+        *map(leases.subnet_of, mine),
+        claim.previous,
+        *map(leases.subnet_of, once_owned),
     )
 
 

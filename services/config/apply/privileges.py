@@ -1,4 +1,7 @@
-"""Plans the passwords and sudo rules that cloud-init's keys ask for."""
+"""Plans the passwords and sudo rules that cloud-init's keys ask for.
+
+A *marker* is a file which records that a change has been made, so that it is not repeated.
+"""
 
 from __future__ import annotations
 
@@ -31,15 +34,20 @@ def sudo_steps(
         if user.sudo_rules or user.keys_only:
             wanted.add(name)
         if user.sudo_rules:
-            path = f"{SUDOERS}/{name}"
-            # sudo takes an unquoted name in capitals for an alias.
-            quoted = user.name if user.name.islower() else f'"{user.name}"'
-            content = "".join(f"{quoted} {rule}\n" for rule in user.sudo_rules).encode()
-            if machine.node(path) is None or machine.content(path) != content:
-                yield Write(path, content, 0o440, validate=_VISUDO)
+            yield from _write_rules(f"{SUDOERS}/{name}", user.name, user.sudo_rules, machine)
     for name in machine.listdir(SUDOERS) if prune else ():
         if name.startswith(prefix) and name not in wanted:
             yield Remove(f"{SUDOERS}/{name}")
+
+
+def _write_rules(
+    path: str, user: str, rules: Sequence[str], machine: MachineView
+) -> Iterator[Write]:
+    # sudo takes an unquoted name in capitals for an alias.
+    quoted = user if user.islower() else f'"{user}"'
+    content = "".join(f"{quoted} {rule}\n" for rule in rules).encode()
+    if machine.node(path) is None or machine.content(path) != content:
+        yield Write(path, content, 0o440, validate=_VISUDO)
 
 
 def password_steps(
@@ -67,10 +75,14 @@ def password_steps(
             yield WriteMarker(once.marker(path, [entry]))
         elif machine.uid(name) is None or not once.is_done(machine, path, entry):
             runs = [run for item in group for run in _commands(item, desired.instance)]
-            # The marker goes with the last chpasswd, if there is one, so that a failure is retried.
-            main = next((run for run in reversed(runs) if run.stdin), runs[-1])
-            marker = once.marker(path, [entry])
-            yield from (replace(run, marker=marker) if run is main else run for run in runs)
+            yield from _with_marker(runs, path, entry)
+
+
+def _with_marker(runs: Sequence[Run], path: str, entry: once.Entry) -> Iterator[Run]:
+    """Attach the marker to the last chpasswd, if there is one, so that a failure is retried."""
+    main = next((run for run in reversed(runs) if run.stdin), runs[-1])
+    marker = once.marker(path, [entry])
+    return (replace(run, marker=marker) if run is main else run for run in runs)
 
 
 def _commands(password: Password, instance: Instance) -> Iterator[Run]:

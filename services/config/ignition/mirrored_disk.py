@@ -45,7 +45,6 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
     if not (disks := _disks(tree)):
         return
     storage = tree["storage"]
-    own = entries(tree)
     array = _array(tree)
     place: Path = ("storage", "raid", storage["raid"].index(array))
     if not is_supported:
@@ -54,6 +53,11 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
         report.error(place, "a mirror needs at least two different devices")
     if array.get("level") not in ("raid1", "1", "mirror") or array.get("spares"):
         report.error(place, "the system disk can only be a RAID 1 without spares")
+    _check_partitions(storage, disks, report)
+    _check_other_uses(tree, report)
+
+
+def _check_partitions(storage: Object, disks: list[Object], report: Report) -> None:
     for index, disk in enumerate(storage["disks"]):
         if disk in disks:
             adds_partitions = not all(map(_is_generated, disk.get("partitions", ())))
@@ -61,8 +65,12 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
             adds_partitions = disk.get("device") == BOOT_DISK
         if adds_partitions:
             report.error(("storage", "disks", index), _NO_PARTITIONS)
+
+
+def _check_other_uses(tree: Object, report: Report) -> None:
+    own = entries(tree)
     for kind in ("filesystems", "luks", "raid"):
-        for index, entry in enumerate(storage.get(kind, ())):
+        for index, entry in enumerate(tree["storage"].get(kind, ())):
             if entry in own:
                 continue
             named = {entry.get("device"), *entry.get("devices", ())}.intersection(devices(tree))

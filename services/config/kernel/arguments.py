@@ -61,16 +61,20 @@ def security_warning(word: str, *, is_metal: bool) -> str:
     """
     name, _, value = word.partition("=")
     if name == "lsm":
-        listed = value.split(",")
-        if lost := [module for module in _SECURITY_MODULES if module not in listed]:
-            return f"turns off {', '.join(lost)}: it replaces the kernel's whole list"
-        added = [module for module in listed if module not in (*_SECURITY_MODULES, "capability")]
-        if added and not is_metal:
-            return f"names {', '.join(added)}, which the default kernel lacks"
+        return _module_list_warning(value.split(","), is_metal=is_metal)
     if name in ("enforcing", "selinux") and value != "1":
         return _NO_SELINUX if is_metal else "has no effect: SELinux is always enforcing"
     if name == "security" and value != "selinux":
         return "has no effect: the built-in lsm= overrides it" if is_metal else _NO_SELINUX
+    return ""
+
+
+def _module_list_warning(listed: list[str], *, is_metal: bool) -> str:
+    if lost := [module for module in _SECURITY_MODULES if module not in listed]:
+        return f"turns off {', '.join(lost)}: it replaces the kernel's whole list"
+    added = [module for module in listed if module not in (*_SECURITY_MODULES, "capability")]
+    if added and not is_metal:
+        return f"names {', '.join(added)}, which the default kernel lacks"
     return ""
 
 

@@ -138,12 +138,7 @@ def _add_subnet(link: Link, subnet: Entry) -> None:
         subnet.skip(f"the type {kind!r} is not supported")
         return
     subnet.accept("ipv4", "ipv6")
-    is_ipv6 = "6" in kind or (kind in _STATIC and ":" in subnet.text("address"))
-    convert_mtu = link_values.number(1280, 65535) if is_ipv6 else link_values.mtu
-    if mtu := subnet.get("mtu", convert_mtu):
-        key = "Network.IPv6MTUBytes" if is_ipv6 else "Link.MTUBytes"
-        if link.options.setdefault(key, mtu) != mtu:
-            subnet.ignore("mtu", f"the interface has the MTU {link.options[key]}")
+    _add_mtu(link, subnet, kind)
     if subnet.text("gateway"):
         link.routes += (route("default", subnet.require("gateway", plain_address), metric),)
     link.routes += tuple(read_routes(subnet, metric))
@@ -151,6 +146,15 @@ def _add_subnet(link: Link, subnet: Entry) -> None:
         subnet.words("dns_nameservers", plain_address),
         subnet.words("dns_search", link_values.domain),
     )
+
+
+def _add_mtu(link: Link, subnet: Entry, kind: str) -> None:
+    is_ipv6 = "6" in kind or (kind in _STATIC and ":" in subnet.text("address"))
+    convert_mtu = link_values.number(1280, 65535) if is_ipv6 else link_values.mtu
+    if mtu := subnet.get("mtu", convert_mtu):
+        key = "Network.IPv6MTUBytes" if is_ipv6 else "Link.MTUBytes"
+        if link.options.setdefault(key, mtu) != mtu:
+            subnet.ignore("mtu", f"the interface has the MTU {link.options[key]}")
 
 
 def _add_address(link: Link, subnet: Entry, metric: str) -> None:

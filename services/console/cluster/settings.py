@@ -23,11 +23,7 @@ def client_config(
     Raises:
         ConfigError: the settings are incomplete.
     """
-    chosen = {name: given.get(name, "") for name in FIELDS}
-    if not chosen["endpoints"]:
-        chosen = {
-            name: chosen[name] or environ.get(f"ETCDCTL_{name.upper()}", "") for name in FIELDS
-        }
+    chosen = _with_variables(given, environ)
     endpoints = words(",".join(chosen["endpoints"].split()))
     if cluster.settings.exists():
         own_endpoints = words(cluster.endpoints.read_text())
@@ -36,18 +32,34 @@ def client_config(
             chosen["cacert"] = chosen["cacert"] or str(cluster.ca)
             if not (chosen["cert"] or chosen["key"]):
                 chosen |= _machine_certificate(cluster)
+    return ClientConfig(
+        endpoints=endpoints or ClientConfig().endpoints,
+        tls=_tls(chosen),
+        credentials=_credentials(chosen["user"], chosen["password"]),
+    )
+
+
+def _with_variables(given: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, str]:
+    """Return all FIELDS. The variables fill the empty ones, unless the page names endpoints."""
+    chosen = {name: given.get(name, "") for name in FIELDS}
+    if not chosen["endpoints"]:
+        chosen = {
+            name: chosen[name] or environ.get(f"ETCDCTL_{name.upper()}", "") for name in FIELDS
+        }
+    return chosen
+
+
+def _tls(chosen: Mapping[str, str]) -> Tls | None:
     ca, certificate, key = (
         Path(chosen[field]) if chosen[field] else None for field in ("cacert", "cert", "key")
     )
-    user = chosen["user"]
-    password = chosen["password"]
+    return Tls(ca, certificate, key) if ca or certificate or key else None
+
+
+def _credentials(user: str, password: str) -> Credentials | None:
     if not password:
         user, _, password = user.partition(":")
-    return ClientConfig(
-        endpoints=endpoints or ClientConfig().endpoints,
-        tls=Tls(ca, certificate, key) if ca or certificate or key else None,
-        credentials=Credentials(user, password) if user else None,
-    )
+    return Credentials(user, password) if user else None
 
 
 def user_name(config: ClientConfig) -> str:

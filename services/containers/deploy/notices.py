@@ -39,11 +39,8 @@ def about_changes(
 ) -> Iterator[str]:
     """Yield the warnings about this run."""
     yield from request.ignored_images(record)
-    deleted = {step.name for step in steps if step.action is Action.DELETE}
     if wanted.is_project and not request.rollback:
-        for instance in record.deployed.instances:
-            if instance.id in deleted and instance.component not in wanted.components:
-                yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
+        yield from _dropped_services(record, wanted, steps)
     if request.pull and any(component.build for component in wanted.components.values()):
         yield "--pull leaves out the base images of builds; pull those on the host with podman"
     # An older gear left the containers' IP addresses to podman. One update gives them fixed ones.
@@ -55,11 +52,22 @@ def about_changes(
     yield from plan.lost_variables(steps, record)
     for step in steps:
         yield from _dropped_volumes(step, dry_run=request.dry_run)
-    if request.rollback and any(
-        component.is_job or component.template.settings.release
-        for component in record.deployed.components.values()
-    ):
+    if request.rollback and _has_release_steps(record.deployed):
         yield "a rollback does not undo what release steps have done to the data"
+
+
+def _dropped_services(record: Record, wanted: Description, steps: Sequence[Step]) -> Iterator[str]:
+    deleted = {step.name for step in steps if step.action is Action.DELETE}
+    for instance in record.deployed.instances:
+        if instance.id in deleted and instance.component not in wanted.components:
+            yield f"{instance.id} has left the file, so gear deletes it; its volumes stay"
+
+
+def _has_release_steps(description: Description) -> bool:
+    return any(
+        component.is_job or component.template.settings.release
+        for component in description.components.values()
+    )
 
 
 def _dropped_volumes(step: Step, *, dry_run: bool) -> Iterator[str]:
@@ -98,14 +106,18 @@ def former_project(request: DeployRequest, scope: Scope) -> Record | None:
         return None
     for machine in scope.survey.machines.values():
         for other in readable_records(machine):
-            # The record of a removed project lists its services in `former`, as in shop-db.
-            removed = {name.removeprefix(f"{other.name}-") for name in other.former}
-            services = set(other.deployed.components) or removed
-            is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)
-            has_moved = is_gone and services == scope.wanted.components.keys()
-            # `current_hosts` has a machine with each volume's name or directory's path.
-            has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
-            is_related = other.origin == request.origin or (has_moved and request.has_derived_name)
-            if other.name != scope.stored.name and is_related and (other.current or has_volumes):
+            if other.name != scope.stored.name and _may_be_former(other, request, scope.wanted):
                 return other
     return None
+
+
+def _may_be_former(other: Record, request: DeployRequest, wanted: Description) -> bool:
+    # The record of a removed project lists its services in `former`, as in shop-db.
+    removed = {name.removeprefix(f"{other.name}-") for name in other.former}
+    services = set(other.deployed.components) or removed
+    is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)
+    has_moved = is_gone and services == wanted.components.keys()
+    # `current_hosts` has a machine with each volume's name or directory's path.
+    has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
+    is_related = other.origin == request.origin or (has_moved and request.has_derived_name)
+    return is_related and bool(other.current or has_volumes)

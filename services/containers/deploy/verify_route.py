@@ -67,19 +67,11 @@ def verify(request: Request) -> Response:
             return []
         is_unattended = name in unattended
         try:
-            if role != "Others":
-                has_finished = _await(container, timeout, role, is_unattended=is_unattended)
-                if has_finished:
-                    operations.mark_finished(name, request.progress)
-                    return []
+            if role != "Others" and _await(container, timeout, role, is_unattended=is_unattended):
+                operations.mark_finished(name, request.progress)
+                return []
         except health.Unhealthy as error:
-            is_slow = isinstance(error, health.TimedOut) and role != "Affected"
-            if is_slow and health.can_write_data(container):
-                raise Slow(
-                    f"{name} is not healthy yet, and keeps running: {error.message}"
-                ) from None
-            message = f"{name} is unhealthy: {error.message}"
-            raise health.Unhealthy(message, error.advice, command=error.command) from None
+            raise _explained(error, container, role) from None
         return _problems(container, role, is_unattended=is_unattended)
 
     with ThreadPoolExecutor(16) as pool:
@@ -89,6 +81,15 @@ def verify(request: Request) -> Response:
         if isinstance(failure, Slow):
             raise failure
     return Response({name: result.result() for name, result in results.items()})
+
+
+def _explained(error: health.Unhealthy, container: Container, role: str) -> Exception:
+    """Return the error with the container's name, as Slow if the container must keep running."""
+    is_slow = isinstance(error, health.TimedOut) and role != "Affected"
+    if is_slow and health.can_write_data(container):
+        return Slow(f"{container.name} is not healthy yet, and keeps running: {error.message}")
+    message = f"{container.name} is unhealthy: {error.message}"
+    return health.Unhealthy(message, error.advice, command=error.command)
 
 
 def _require_stoppable(name: str, progress: Progress) -> None:

@@ -70,18 +70,28 @@ def admit(
     for mount, writer in _second_servers(new, with_stopped=True):
         if writer.name in related_podman_names:
             continue
-        if other := installed.get(writer.name):
-            # The writer is another of gear's containers. It needs no flag in three cases:
-            # - The user has started that container with --allow-shared beside this one.
-            # - This container is started with the same mount already, so nothing gets worse.
-            # - The mount is no server directory. Two replicas may well share their uploads.
-            is_allowed_by_other = f"{mount.source}:{new.podman_name}" in other.shared_sources
-            if is_allowed_by_other or mount in mounts_in_use or not new.is_server_directory(mount):
-                continue
+        other = installed.get(writer.name)
+        if other and _may_share(new, other, mount, mounts_in_use):
+            continue
         name = other.name if other else writer.name
         data_rules.enforce(_writer_facts(new, mount, writer, name), overrides)
         allowed.add(_allowance(mount, writer))
     return replace(new, shared_sources=tuple(sorted(allowed)))
+
+
+def _may_share(
+    new: Container, other: Container, mount: Volume, mounts_in_use: Collection[Volume]
+) -> bool:
+    """Return whether a container needs no flag to write where another of gear's containers does.
+
+    That is so in three cases:
+
+    - The user has started the other container with --allow-shared beside this one.
+    - This container is started with the same mount already, so nothing gets worse.
+    - The mount is no server directory. Two replicas may well share their uploads.
+    """
+    is_allowed_by_other = f"{mount.source}:{new.podman_name}" in other.shared_sources
+    return is_allowed_by_other or mount in mounts_in_use or not new.is_server_directory(mount)
 
 
 def prepare(container: Container) -> bool:
@@ -181,9 +191,7 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
     ]
     for other in installed.values():
         if other.name not in related:
-            for source, mount in _places(other, other.mounts).items():
-                if not mount.read_only:
-                    all_writers += writers.overlapping(places, source, Writer("", other.name))
+            all_writers += _overlapping_writes(other, places)
     shared: dict[str, set[str]] = {}
     for writer in all_writers:
         mount = places[writer.directory]
@@ -193,6 +201,12 @@ def _other_writers(container: Container) -> dict[str, list[str]]:
         if not (writer.is_above and is_volume_or_server_data):
             shared.setdefault(mount.source, set()).add(writer.name)
     return {source: sorted(names) for source, names in shared.items()}
+
+
+def _overlapping_writes(other: Container, places: Mapping[str, Volume]) -> Iterator[Writer]:
+    for source, mount in _places(other, other.mounts).items():
+        if not mount.read_only:
+            yield from writers.overlapping(places, source, Writer("", other.name))
 
 
 def _disk_facts(container: Container) -> Iterator[Facts]:

@@ -1,5 +1,7 @@
 """The image manifest of the App Container specification, and its equivalent for Docker images.
 
+An ACI is an image in that specification's format.
+
 As in rkt, a Docker image's port 80 is named `80-tcp`, and its volume /data is `volume-data`.
 """
 
@@ -141,32 +143,36 @@ def from_docker(name: str, config: dict[str, Any]) -> Manifest:
     registry, _, path = name.partition("/")
     path, version = re.split("[:@]", path, maxsplit=1)
     registry = "registry-1.docker.io" if registry == "docker.io" else registry.replace(":", "_")
-    user, _, group = (config.get("User") or "").partition(":")
-    variables = (item.partition("=") for item in config.get("Env") or [])
-    ports = (item.partition("/") for item in config.get("ExposedPorts") or {})
     return {
         "acKind": "ImageManifest",
         "acVersion": "0.8.11",
         "name": f"{registry}/{path}",
         "labels": [{"name": "version", "value": version}],
-        "app": {
-            "exec": [*(config.get("Entrypoint") or []), *(config.get("Cmd") or [])],
-            "user": user or "0",
-            "group": group or ("" if user else "0"),
-            "workingDirectory": config.get("WorkingDir") or "",
-            "environment": [{"name": key, "value": value} for key, _, value in variables],
-            "mountPoints": [
-                {"name": sanitize(f"volume/{target}"), "path": target}
-                for target in config.get("Volumes") or {}
-            ],
-            "ports": [
-                {
-                    "name": f"{number}-{kind or 'tcp'}",
-                    "protocol": kind or "tcp",
-                    "port": int(number),
-                }
-                for number, _, kind in ports
-                if number.isdecimal()
-            ],
-        },
+        "app": _docker_app(config),
     }
+
+
+def _docker_app(config: dict[str, Any]) -> dict[str, Any]:
+    user, _, group = (config.get("User") or "").partition(":")
+    variables = (item.partition("=") for item in config.get("Env") or [])
+    return {
+        "exec": [*(config.get("Entrypoint") or []), *(config.get("Cmd") or [])],
+        "user": user or "0",
+        "group": group or ("" if user else "0"),
+        "workingDirectory": config.get("WorkingDir") or "",
+        "environment": [{"name": key, "value": value} for key, _, value in variables],
+        "mountPoints": [
+            {"name": sanitize(f"volume/{target}"), "path": target}
+            for target in config.get("Volumes") or {}
+        ],
+        "ports": _docker_ports(config),
+    }
+
+
+def _docker_ports(config: dict[str, Any]) -> list[dict[str, Any]]:
+    ports = (item.partition("/") for item in config.get("ExposedPorts") or {})
+    return [
+        {"name": f"{number}-{kind or 'tcp'}", "protocol": kind or "tcp", "port": int(number)}
+        for number, _, kind in ports
+        if number.isdecimal()
+    ]

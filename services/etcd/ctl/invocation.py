@@ -187,24 +187,11 @@ def _with_environment(
     values = dict(parsed.values)
     given = set(parsed.origins)
     known_variables = {API_VARIABLE} | (WATCH_VARIABLES if command.name == "watch" else set())
-    for flag in flags:
+    for flag in (flag for flag in flags if flag.name in inherited):
         variable = ENV_PREFIX + flag.field.upper()
-        if flag.name not in inherited:
-            continue
         known_variables.add(variable)
-        text = env.get(variable, "")
-        if text and flag.name in parsed.origins:
-            raise CtlError(
-                f"conflicting environment variable {variable} is shadowed by "
-                f"corresponding command-line flag",
-                ExitCode.ERROR,
-                "unset the variable or omit the flag",
-            )
-        if text:
-            try:
-                values[flag.name] = flag.parse(text)
-            except ValueError as error:
-                raise bad_args(f"invalid value {text!r} for {variable}: {error}") from None
+        if text := env.get(variable, ""):
+            values[flag.name] = _parse_variable(variable, text, flag, parsed)
             given.add(flag.name)
     unrecognized = sorted(
         name for name in env if name.startswith(ENV_PREFIX) and name not in known_variables
@@ -218,3 +205,17 @@ def _with_environment(
         env,
         tuple(f"unrecognized environment variable {name}" for name in unrecognized),
     )
+
+
+def _parse_variable(variable: str, text: str, flag: Flag, parsed: Parsed) -> object:
+    if flag.name in parsed.origins:
+        raise CtlError(
+            f"conflicting environment variable {variable} is shadowed by "
+            f"corresponding command-line flag",
+            ExitCode.ERROR,
+            "unset the variable or omit the flag",
+        )
+    try:
+        return flag.parse(text)
+    except ValueError as error:
+        raise bad_args(f"invalid value {text!r} for {variable}: {error}") from None

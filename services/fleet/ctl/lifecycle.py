@@ -44,9 +44,7 @@ def stop(client: Client, flags: Arguments) -> int:
     units = _find_or_warn(client, flags.args)
     if units is None:
         return 0
-    # An inactive unit is ignored if only a glob selects it.
-    named = set(map(from_argument, flags.args))
-    units = [unit for unit in units if desired(unit) != "inactive" or unit["name"] in named]
+    units = _active_or_named(units, flags.args)
     # An inactive unit that is named is an error, but the units before it are stopped first. If the
     # units are a, b and c, and b is inactive, then a is stopped and c is left alone.
     states = list(map(desired, units))
@@ -57,12 +55,7 @@ def stop(client: Client, flags: Arguments) -> int:
     reported = client.cache.states([unit["name"] for unit in loaded])
     running = [unit for unit in loaded if any(map(verdicts.is_running, reported[unit["name"]]))]
     lifecycle.set_desired(client, launched, "loaded")
-    for unit in loaded:
-        if not client.act(unit["name"], "stop") and unit in running:
-            raise FleetError(
-                f"Unable to stop unit {unit['name']}, which fleet did not start",
-                "fleet 1.0 cannot do that: unload the unit instead",
-            )
+    _stop_loaded(client, loaded, running)
     if first_inactive < len(units):
         raise FleetError(f"Unable to stop unit {units[first_inactive]['name']} in state inactive")
     # A non-global unit without a machine runs nowhere, so there is nothing to wait for.
@@ -116,6 +109,21 @@ def restart(client: Client, flags: Arguments) -> int:
         else:
             lifecycle.restart_one(client, wait_of(flags), unit)
     return status
+
+
+def _active_or_named(units: Sequence[Json], args: Sequence[str]) -> list[Json]:
+    """Leave out the inactive units that only a glob selects."""
+    named = set(map(from_argument, args))
+    return [unit for unit in units if desired(unit) != "inactive" or unit["name"] in named]
+
+
+def _stop_loaded(client: Client, loaded: Sequence[Json], running: Sequence[Json]) -> None:
+    for unit in loaded:
+        if not client.act(unit["name"], "stop") and unit in running:
+            raise FleetError(
+                f"Unable to stop unit {unit['name']}, which fleet did not start",
+                "fleet 1.0 cannot do that: unload the unit instead",
+            )
 
 
 def _warn_if_empty(args: Sequence[str]) -> bool:

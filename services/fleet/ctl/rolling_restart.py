@@ -32,13 +32,8 @@ def rolling_restart(client: Client, flags: Arguments) -> int:
     restarted = 0
     for unit in sorted(units, key=lambda unit: unit["name"] not in down):
         name = unit["name"]
-        siblings = _siblings(name, names)
-        if _is_last_healthy_copy(client, unit, siblings):
-            if failures.keys() & siblings:
-                client.warn(f"Unit {name} is the last healthy instance, and is not restarted")
-                continue
-            reason = "it is global" if is_global(unit) else "no other instance is healthy"
-            client.warn(f"WARNING: {name} is down while it restarts: {reason}")
+        if not _may_restart(client, unit, _siblings(name, names), failed=set(failures)):
+            continue
         try:
             restart_one(client, wait_of(flags), unit, rolling=True)
             restarted += 1
@@ -80,6 +75,18 @@ def _siblings(name: str, names: Sequence[str]) -> list[str]:
     return [
         other for other in names if template and other != name and Name(other).template == template
     ]
+
+
+def _may_restart(client: Client, unit: Json, siblings: Sequence[str], failed: set[str]) -> bool:
+    """Warn if a unit is the last healthy copy, and return False if a sibling has `failed` too."""
+    if not _is_last_healthy_copy(client, unit, siblings):
+        return True
+    if failed.intersection(siblings):
+        client.warn(f"Unit {unit['name']} is the last healthy instance, and is not restarted")
+        return False
+    reason = "it is global" if is_global(unit) else "no other instance is healthy"
+    client.warn(f"WARNING: {unit['name']} is down while it restarts: {reason}")
+    return True
 
 
 def _is_last_healthy_copy(client: Client, unit: Json, siblings: Sequence[str]) -> bool:

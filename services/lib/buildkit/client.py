@@ -205,9 +205,7 @@ class Client:
             try:
                 for response in stream:
                     has_events.set()
-                    for event in events(response):
-                        for listener in listeners:
-                            listener(event)
+                    _pass_on(response, listeners)
                 return
             except grpc.RpcError:
                 # The daemon may not know the build yet. Any other failure also ends Solve.
@@ -233,6 +231,12 @@ class Client:
                 f"the connection to the daemon was lost: {error.details()}", "see the daemon's log"
             )
         return failure.explain(error.details() or "", details, recorder.log(), plan.file_names)
+
+
+def _pass_on(response: pb.StatusResponse, listeners: Sequence[Callable[[Event], object]]) -> None:
+    for event in events(response):
+        for listener in listeners:
+            listener(event)
 
 
 def _fill(

@@ -42,7 +42,15 @@ def action(argv: Sequence[str]) -> str:
 
     As with gflags, `-` can stand for `_`, and a flag can be written `-flag=BOOLEAN` or `-noflag`.
     """
-    # Rewrite each known flag as `-name`. Other words are left for the parser to reject.
+    args = parser().parse_args(_plain_words(argv))
+    chosen = next((name for name in _FLAGS if getattr(args, name)), None)
+    if chosen is None:
+        parser().error(f"one of these flags is required: -{', -'.join(_FLAGS)}")
+    return chosen
+
+
+def _plain_words(argv: Sequence[str]) -> list[str]:
+    """Rewrite each known flag as `-name`. Other words are left for the parser to reject."""
     is_set_by_word: dict[str, bool] = {}
     for word in argv:
         match = _FLAG.fullmatch(word)
@@ -52,11 +60,7 @@ def action(argv: Sequence[str]) -> str:
             is_set_by_word[f"-{name}"] = value in _TRUE and not match["no"]
         elif name != "logtostderr":
             is_set_by_word["--help" if name == "help" else word] = True
-    args = parser().parse_args([word for word, is_set in is_set_by_word.items() if is_set])
-    chosen = next((name for name in _FLAGS if getattr(args, name)), None)
-    if chosen is None:
-        parser().error(f"one of these flags is required: -{', -'.join(_FLAGS)}")
-    return chosen
+    return [word for word, is_set in is_set_by_word.items() if is_set]
 
 
 def lines(status: LegacyStatus) -> str:

@@ -34,10 +34,7 @@ def judge(rollout: Rollout, variant: str, machines: Sequence[MachineCount]) -> t
     # If the plan sets no threshold, a default applies, and an error counts only for an hour. So a
     # few full disks do not keep everyone waiting. Otherwise, errors count until machines recover.
     errors_count_for = HOUR if thresholds.has_default_rules(rollout.plan) else math.inf
-    recent = [
-        count for count in failed if count.strike == State.FAILED and count.age < errors_count_for
-    ]
-    errors = total(count for count in recent if awaits_update(rollout, count))
+    errors = _pending_errors(rollout, failed, errors_count_for)
     if not silent and not errors:
         return "", False
     tally = rollout.variants.get(variant, VariantTally())
@@ -48,6 +45,12 @@ def judge(rollout: Rollout, variant: str, machines: Sequence[MachineCount]) -> t
     failures = silent + errors + tally.rolled_back
     text = thresholds.over_threshold(rollout.plan, failures, tally.granted, noun, verb)
     return text, bool(text and silent)
+
+
+def _pending_errors(rollout: Rollout, failed: Sequence[MachineCount], max_age: float) -> int:
+    """Count the machines that have had an error lately, and still need the version."""
+    recent = [count for count in failed if count.strike == State.FAILED and count.age < max_age]
+    return total(count for count in recent if awaits_update(rollout, count))
 
 
 def wait(rollout: Rollout, machine: MachineRecord, record: Participant | None) -> Wait | None:

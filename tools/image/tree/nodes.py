@@ -130,9 +130,8 @@ def real_path(tree: Mapping[str, Node], path: str, limit: int = 40) -> str | Non
 
     Return None if the symlinks form a loop, or if an intermediate component is not a directory.
     """
-    todo = [part for part in path.split("/") if part not in ("", ".")]
+    todo = _as_stack(path)
     done: list[str] = []
-    todo.reverse()
     while todo:
         part = todo.pop()
         if part == "..":
@@ -150,8 +149,12 @@ def real_path(tree: Mapping[str, Node], path: str, limit: int = 40) -> str | Non
             return None
         limit -= 1
         done = [] if node.target.startswith("/") else done[:-1]
-        todo += [part for part in reversed(node.target.split("/")) if part not in ("", ".")]
+        todo += _as_stack(node.target)
     return "/".join(done)
+
+
+def _as_stack(path: str) -> list[str]:
+    return [part for part in reversed(path.split("/")) if part not in ("", ".")]
 
 
 def add_node(tree: dict[str, Node], node: Node) -> None:
@@ -186,11 +189,16 @@ def from_directory(root: Path, origin: str) -> Iterator[Node]:
         base = Path(folder).relative_to(root).as_posix()
         for name in sorted((*names, *files)):
             path = name if base == "." else f"{base}/{name}"
-            source = Path(folder, name)
-            if source.is_symlink():
-                yield symlink(path, os.readlink(source), origin)
-            elif source.is_dir():
-                yield directory(path, origin)
-            elif name not in ("BUILD", ".gitkeep"):
-                mode = 0o755 if source.stat().st_mode & 0o100 else 0o644
-                yield Node(path, Kind.FILE, mode, origin=origin, blob=Blob.of_file(source))
+            if node := _from_source(Path(folder, name), path, origin):
+                yield node
+
+
+def _from_source(source: Path, path: str, origin: str) -> Node | None:
+    if source.is_symlink():
+        return symlink(path, os.readlink(source), origin)
+    if source.is_dir():
+        return directory(path, origin)
+    if source.name in ("BUILD", ".gitkeep"):
+        return None
+    mode = 0o755 if source.stat().st_mode & 0o100 else 0o644
+    return Node(path, Kind.FILE, mode, origin=origin, blob=Blob.of_file(source))

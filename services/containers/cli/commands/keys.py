@@ -114,7 +114,12 @@ def _change(
 
     outcomes = client.each(dict.fromkeys(target.host for target in targets), send)
     answers = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]
-    if args.json:
+    _print_answers(answers, as_json=args.json)
+    return report_errors(outcomes)
+
+
+def _print_answers(answers: Sequence[tuple[Host, Response]], *, as_json: bool) -> None:
+    if as_json:
         entries = [
             key | {"Server": str(host)} for host, answer in answers for key in answer.data["Keys"]
         ]
@@ -123,4 +128,3 @@ def _change(
         for host, response in answers:
             for line in (response.text or "").splitlines():
                 print(line if host.is_local else f"{host}: {line}")
-    return report_errors(outcomes)

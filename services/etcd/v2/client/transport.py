@@ -240,14 +240,7 @@ def _exchange(
     deadline: float | None,
 ) -> Iterator[bytes]:
     """Send a request. Yield b"" once the headers have arrived, and then the parts of the body."""
-    sock.settimeout(sockets.time_left(header_deadline))
-    try:
-        sock.sendall(data)
-    except OSError as error:
-        # A server that rejects a request early may close the connection before it has read the
-        # body. Its response, or its TLS alert, explains more than the failed write does.
-        if sockets.is_deadline(error):
-            raise
+    _send(sock, data, header_deadline)
     while not parser.complete:
         had_headers = parser.response is not None
         received = sockets.receive(sock, deadline if had_headers else header_deadline)
@@ -261,3 +254,14 @@ def _exchange(
             yield b""
         if part:
             yield part
+
+
+def _send(sock: socket.socket, data: bytes, deadline: float | None) -> None:
+    sock.settimeout(sockets.time_left(deadline))
+    try:
+        sock.sendall(data)
+    except OSError as error:
+        # A server that rejects a request early may close the connection before it has read the
+        # body. Its response, or its TLS alert, explains more than the failed write does.
+        if sockets.is_deadline(error):
+            raise
