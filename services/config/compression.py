@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import zlib
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 from services.config.limits import RemainingLimit
 
@@ -40,22 +40,27 @@ def _pieces(data: bytes) -> Iterator[bytes]:
         raise GzipError("not compressed with gzip")
     offset = 0
     for _ in range(_MAX_MEMBERS):
-        decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)  # 16 selects the gzip format.
-        while not decompressor.eof:
-            chunk = decompressor.unconsumed_tail
-            if not chunk:
-                chunk = data[offset : offset + _INPUT_BYTES]
-                offset += len(chunk)
-            try:
-                piece = decompressor.decompress(chunk, _OUTPUT_BYTES)
-            except zlib.error as error:
-                raise GzipError("compressed with gzip, but corrupt: compress it again") from error
-            if not (chunk or piece or decompressor.eof):
-                raise GzipError(
-                    "compressed with gzip, but truncated: it may exceed the cloud's size limit"
-                )
-            yield piece
-        offset -= len(decompressor.unused_data)  # Go back to the end of this member.
+        offset = yield from _member_pieces(data, offset)
         if not data.startswith(MAGIC, offset):
             return
     raise GzipError(f"compressed with gzip, but in more than {_MAX_MEMBERS} members")
+
+
+def _member_pieces(data: bytes, offset: int) -> Generator[bytes, None, int]:
+    """Yield the content of the member at `offset`, and return the offset of its end."""
+    decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)  # 16 selects the gzip format.
+    while not decompressor.eof:
+        chunk = decompressor.unconsumed_tail
+        if not chunk:
+            chunk = data[offset : offset + _INPUT_BYTES]
+            offset += len(chunk)
+        try:
+            piece = decompressor.decompress(chunk, _OUTPUT_BYTES)
+        except zlib.error as error:
+            raise GzipError("compressed with gzip, but corrupt: compress it again") from error
+        if not (chunk or piece or decompressor.eof):
+            raise GzipError(
+                "compressed with gzip, but truncated: it may exceed the cloud's size limit"
+            )
+        yield piece
+    return offset - len(decompressor.unused_data)

@@ -78,15 +78,19 @@ def _transitions(rules: Sequence[Rule]) -> Iterator[str]:
             inside = types.get(f"{rule.path}/*", "data_t")
             for name in _FILE_CLASSES:
                 yield f"(typetransition domain {rule.type} {name} {inside})"
-        parent, name = posixpath.split(rule.path)
-        if parent == "/" or "*" in name:
-            continue
-        if parent not in types:
-            raise StrakeError(f"/{TABLE} has {rule.path}, but not {parent}", "add a line for it")
-        # Only in /etc does the table name regular files.
-        kinds = ("dir", "file") if parent == "/etc" else ("dir",)
-        for kind in kinds:
-            yield f'(typetransition domain {types[parent]} {kind} "{name}" {rule.type})'
+        yield from _named_transitions(rule, types)
+
+
+def _named_transitions(rule: Rule, types: dict[str, str]) -> Iterator[str]:
+    parent, name = posixpath.split(rule.path)
+    if parent == "/" or "*" in name:
+        return
+    if parent not in types:
+        raise StrakeError(f"/{TABLE} has {rule.path}, but not {parent}", "add a line for it")
+    # Only in /etc does the table name regular files.
+    kinds = ("dir", "file") if parent == "/etc" else ("dir",)
+    for kind in kinds:
+        yield f'(typetransition domain {types[parent]} {kind} "{name}" {rule.type})'
 
 
 def file_contexts(rules: Sequence[Rule]) -> str:

@@ -166,13 +166,7 @@ def _locate_clusters(
     for file, clusters in files.items():
         body = [(cluster, _blocks(cluster.stored)) for cluster in clusters if not cluster.tail]
         file_blocks = (block for _, cluster_blocks in body for block in cluster_blocks)
-        votes = Counter(
-            number - index
-            for index, block in enumerate(file_blocks)
-            if len(places.get(block, ())) <= _MAX_OCCURRENCES
-            for number in places.get(block, ())
-            if number >= index and number not in taken
-        )
+        votes = _votes(file_blocks, places, taken)
         # Without a vote, start past the slot's end, where no cluster can match.
         number = min(votes, key=lambda start: (-votes[start], start), default=len(blocks))
         for cluster, cluster_blocks in body:
@@ -186,6 +180,19 @@ def _locate_clusters(
                 taken.update(_blocks_of(located))
                 yield located
             number += len(cluster_blocks)
+
+
+def _votes(
+    file_blocks: Iterable[bytes], places: Mapping[bytes, Sequence[int]], taken: set[int]
+) -> Counter[int]:
+    """Count the votes for each start of a file. `places` has each block's numbers in the slot."""
+    return Counter(
+        number - index
+        for index, block in enumerate(file_blocks)
+        if len(places.get(block, ())) <= _MAX_OCCURRENCES
+        for number in places.get(block, ())
+        if number >= index and number not in taken
+    )
 
 
 def _locate_tails(

@@ -345,22 +345,10 @@ class KeyDirectory:
             raise KeysError(
                 f"nothing to sign in {self.path}", command="./strake keys init --generate"
             )
-        verifying_roots = [root.signed for root in roots[-2:]]
         all_targets = self._targets()
         targets = all_targets[-1] if all_targets else None
         for entry in entries:
-            signer = self.signer(entry)
-            used = False
-            keyid = signer.public_key.keyid
-            if any(keyid in root.roles["root"].keyids for root in verifying_roots):
-                # Images pin a root byte for byte, so a valid signature is not replaced.
-                if not _has_signed(roots[-1], signer.public_key):
-                    sign(roots[-1], [signer])
-                used = True
-            if targets is not None and keyid in verifying_roots[-1].roles["targets"].keyids:
-                sign(targets, [signer])
-                used = True
-            if not used:
+            if not _sign_for_its_roles(self.signer(entry), roots, targets):
                 raise WrongKeyError(
                     f"key {entry.name} is neither a root key nor a targets key",
                     "it belongs to other roles",
@@ -482,6 +470,21 @@ def _require_old_signers(
                 f"if it was stolen, pass --revoke {name}; otherwise, keep its public key",
                 command=f"./strake keys rotate --retire {name}",
             )
+
+
+def _sign_for_its_roles(
+    signer: Signer, roots: Sequence[Metadata[Root]], targets: Metadata[Targets] | None
+) -> bool:
+    """Sign the newest root and `targets`, as far as the key is theirs. Return whether it is."""
+    keyid = signer.public_key.keyid
+    is_root_key = any(keyid in root.signed.roles["root"].keyids for root in roots[-2:])
+    # Images pin a root byte for byte, so a valid signature is not replaced.
+    if is_root_key and not _has_signed(roots[-1], signer.public_key):
+        sign(roots[-1], [signer])
+    if targets is not None and keyid in roots[-1].signed.roles["targets"].keyids:
+        sign(targets, [signer])
+        return True
+    return is_root_key
 
 
 def _has_signed(root: Metadata[Root], key: Key) -> bool:

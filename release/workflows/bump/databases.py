@@ -59,12 +59,8 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
                 removed_majors.append(major)
             elif not change.before:
                 added_majors.append(major)
-        elif name in _MAJOR_PARTS and change.before and change.after:
-            before, after = (
-                _major(version, _MAJOR_PARTS[name]) for version in (change.before, change.after)
-            )
-            if before != after:
-                yield f"{name} goes from major version {before} to {after}: {_ADVICE}"
+        elif name in _MAJOR_PARTS:
+            yield from _by_version_number(name, change)
     if removed_majors and added_majors:
         old = removed_majors[0]
         new = added_majors[0]
@@ -73,6 +69,15 @@ def major_versions(changes: Iterable[VersionChange]) -> Iterator[str]:
             f" data: add postgresql-{old} to packages until all machines have run"
             " pg_upgradecluster"
         )
+
+
+def _by_version_number(name: str, change: VersionChange) -> Iterator[str]:
+    if not (change.before and change.after):
+        return
+    before = _major(change.before, _MAJOR_PARTS[name])
+    after = _major(change.after, _MAJOR_PARTS[name])
+    if before != after:
+        yield f"{name} goes from major version {before} to {after}: {_ADVICE}"
 
 
 def _major(version: str, parts: int) -> str:

@@ -97,13 +97,7 @@ class Subnets:
             config = network_config.parse(snapshot.entries[CONFIG].value)
             choice = allocation.choose(snapshot, config, claim, secure=self._secure)
             name = leases.name_of(choice.subnet)
-            # Take away the write permissions that no longer apply: that of another machine that had
-            # the chosen subnet before, and those for the subnets that this machine gives up.
-            for subnet_name in (name, *choice.dropped):
-                owner = snapshot.last_owner(subnet_name)
-                keeps_permission = subnet_name == name and owner == claim.machine
-                if owner and not keeps_permission:
-                    await self._revoke(owner, subnet_name)
+            await self._revoke_outdated(snapshot, claim, name, choice.dropped)
             if revision := await self._write(snapshot, claim, name, choice.dropped):
                 if self._permissions is not None:
                     await self._permissions.grant_key(claim.machine, self.prefix + SUBNETS + name)
@@ -127,6 +121,17 @@ class Subnets:
                 held = allocation.holds(snapshot, name, machine, secure=self._secure)
                 keys = (OWNERS + name, SUBNETS + name) if held else (OWNERS + name,)
                 await self._transact({OWNERS + name: owner.modified}, puts=[], deletes=keys)
+
+    async def _revoke_outdated(
+        self, snapshot: Snapshot, claim: Claim, name: str, dropped: Sequence[str]
+    ) -> None:
+        # Take away the write permissions that no longer apply: that of another machine that had
+        # the chosen subnet before, and those for the subnets that this machine gives up.
+        for subnet_name in (name, *dropped):
+            owner = snapshot.last_owner(subnet_name)
+            keeps_permission = subnet_name == name and owner == claim.machine
+            if owner and not keeps_permission:
+                await self._revoke(owner, subnet_name)
 
     async def _revoke(self, machine: str, name: str) -> None:
         if self._permissions is not None:

@@ -76,12 +76,7 @@ def issue(
         extensions.append(key_usage(ca=ca))
     if names := dict.fromkeys(map(_general_name, hosts)):
         extensions.append(x509.SubjectAlternativeName(names))
-    uses = []
-    if client:
-        uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
-    if server:
-        uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
-    if uses:
+    if uses := _tls_uses(client=client, server=server):
         extensions.append(x509.ExtendedKeyUsage(uses))
     if issuer and (issuer_id := extension(issuer, x509.SubjectKeyIdentifier)):
         extensions.append(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(issuer_id))
@@ -208,6 +203,15 @@ def _general_name(host: str) -> x509.GeneralName:
         if not host or not host.isascii():
             raise PkiError(f"{host!r} is neither a host name nor an IP address") from None
         return x509.DNSName(host)
+
+
+def _tls_uses(*, client: bool, server: bool) -> list[x509.ObjectIdentifier]:
+    uses = []
+    if client:
+        uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
+    if server:
+        uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
+    return uses
 
 
 def key_usage(*, ca: bool) -> x509.KeyUsage:

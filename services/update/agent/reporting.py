@@ -14,15 +14,16 @@ def result_event(state: State, version: str, *, granted: bool) -> Event | None:
     """Return the event for a version that is no longer staged, if the server has to know."""
     entry = next((each for each in state.history[::-1] if str(each.version) == version), None)
     previous = str(entry.previous) if entry else ""
+
+    def deferred(why: str) -> Event | None:
+        event = Event.of(EventKind.DEFERRED, version, previous_version=previous, message=why)
+        return event if granted else None
+
     if entry is None or entry.result is Result.DROPPED:
         passed_over = entry is not None and entry.passed_over
-        why = "the machine booted without trying it" if passed_over else "cancelled"
-        event = Event.of(EventKind.DEFERRED, version, previous_version=previous, message=why)
-        return event if granted else None
+        return deferred("the machine booted without trying it" if passed_over else "cancelled")
     if entry.retry_at:
-        why = f"{entry.cause}, but also on {previous}; {version} is tried again later"
-        event = Event.of(EventKind.DEFERRED, version, previous_version=previous, message=why)
-        return event if granted else None
+        return deferred(f"{entry.cause}, but also on {previous}; {version} is tried again later")
     if entry.result is Result.FAILED:
         why = entry.cause or f"{version} did not boot or failed its health checks"
         return Event.of(EventKind.ROLLED_BACK, version, previous_version=previous, message=why)

@@ -58,16 +58,21 @@ def disabling_preset(host: SettingsHost, unit: str) -> str | None:
     Rules with the pattern `*` are therefore skipped.
     """
     for path in _by_name(host, _PRESETS):
-        if not path.endswith(".preset"):
-            continue
-        for line in (host.read(path) or "").splitlines():
-            # The padding lets lines of fewer than two words be unpacked.
-            action, pattern, *_ = (*line.split(), "", "")
-            names = (unit, unit.removesuffix(".service"))
-            matches = pattern != "*" and any(fnmatch.fnmatchcase(name, pattern) for name in names)
-            if matches and action in ("enable", "disable", "ignore"):
-                return path if action == "disable" else None
+        if path.endswith(".preset") and (action := _preset_action(host.read(path) or "", unit)):
+            return path if action == "disable" else None
     return None
+
+
+def _preset_action(text: str, unit: str) -> str:
+    """Return the action of the first rule in a preset file that matches a unit, or ""."""
+    names = (unit, unit.removesuffix(".service"))
+    for line in text.splitlines():
+        # The padding lets lines of fewer than two words be unpacked.
+        action, pattern, *_ = (*line.split(), "", "")
+        matches = pattern != "*" and any(fnmatch.fnmatchcase(name, pattern) for name in names)
+        if matches and action in ("enable", "disable", "ignore"):
+            return action
+    return ""
 
 
 def changes(host: SettingsHost, unit: str) -> UnitOverrides:
