@@ -212,18 +212,17 @@ def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
         is_shared = row.variant == variants.LEAN and not (has_metal_twin or row.needs_own_kernel)
         if is_shared or row.variant in brand.variants:
             yield row
-    for variant in (variant for variant in brand.variants if not variant.is_x86):
-        for row in (row for row in rows if row.every_architecture):
-            name = variant.file_name(row.name, "@version@")
-            kind = variant.kind(row.kind)
-            yield _Row(
-                role_of(variant, row.target),
-                row.file,
-                name,
-                kind,
-                variant,
-                every_architecture=False,
-            )
+    for variant in brand.variants:
+        if not variant.is_x86:
+            yield from (_for_variant(row, variant) for row in rows if row.every_architecture)
+
+
+def _for_variant(row: _Row, variant: Variant) -> _Row:
+    name = variant.file_name(row.name, "@version@")
+    kind = variant.kind(row.kind)
+    return _Row(
+        role_of(variant, row.target), row.file, name, kind, variant, every_architecture=False
+    )
 
 
 def _own_artifacts(

@@ -77,6 +77,20 @@ def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
     The unit loads the rules again, and the description completes "the firewall rules ... are gone".
     The chain is written as nft takes it, such as `inet filter input`.
     """
+    for chain in _nftables_chains(root):
+        yield "nftables.service", "of nftables.service", chain
+    for family in _iptables_families(root):
+        unit = f"{family}tables-restore.service"
+        for chain in _iptables_chains(root, family):
+            yield unit, f"of {unit}", chain
+    if os.path.lexists(root / _HIDES_USER_DATA):
+        yield "fleet-hide-user-data.service", "for the user data", "inet fleet-user-data metadata"
+    uses_nftables = _text(root / _PODMAN / "firewall-driver") == "nftables"
+    if uses_nftables and any(root.glob(f"{_PODMAN}/ports/*")):
+        yield "podman-firewall.service", "of podman's containers", "inet netavark POSTROUTING"
+
+
+def _nftables_chains(root: Path) -> Iterator[str]:
     # The recorded ruleset also has the tables of other programs, such as podman. A chain counts as
     # the owner's if both its name and its table's name occur in the owner's rule files.
     own_words = _words_of_rule_files(root)
@@ -87,23 +101,19 @@ def _expected(root: Path) -> Iterator[tuple[str, str, str]]:
         for name, rules in hooked_first[:_MAX_CHAINS]:
             is_owners = table_name in own_words and name in own_words
             if is_owners and re.search(_HAS_RULE, rules):
-                yield "nftables.service", "of nftables.service", f"{table} {name}"
-    for family in _iptables_families(root):
-        unit = f"{family}tables-restore.service"
-        # In rules-save, each table begins with a line such as `*filter`, and a rule such as `-A
-        # INPUT -j DROP` names its chain.
-        saved_rules = _text(root / f"var/lib/{family}tables/rules-save")
-        _preamble, *sections = re.split(r"(?m)^\*", saved_rules)
-        for section in sections:
-            chains = dict.fromkeys(re.findall(r"(?m)^[^#\n]*?-A (\S+)", section))
-            for name in list(chains)[:_MAX_CHAINS]:
-                table_name = section.split()[0]
-                yield unit, f"of {unit}", f"{family} {table_name} {name}"
-    if os.path.lexists(root / _HIDES_USER_DATA):
-        yield "fleet-hide-user-data.service", "for the user data", "inet fleet-user-data metadata"
-    uses_nftables = _text(root / _PODMAN / "firewall-driver") == "nftables"
-    if uses_nftables and any(root.glob(f"{_PODMAN}/ports/*")):
-        yield "podman-firewall.service", "of podman's containers", "inet netavark POSTROUTING"
+                yield f"{table} {name}"
+
+
+def _iptables_chains(root: Path, family: str) -> Iterator[str]:
+    # In rules-save, each table begins with a line such as `*filter`, and a rule such as `-A
+    # INPUT -j DROP` names its chain.
+    saved_rules = _text(root / f"var/lib/{family}tables/rules-save")
+    _preamble, *sections = re.split(r"(?m)^\*", saved_rules)
+    for section in sections:
+        chains = dict.fromkeys(re.findall(r"(?m)^[^#\n]*?-A (\S+)", section))
+        for name in list(chains)[:_MAX_CHAINS]:
+            table_name = section.split()[0]
+            yield f"{family} {table_name} {name}"
 
 
 def _words_of_rule_files(root: Path) -> set[str]:

@@ -126,12 +126,7 @@ def oci(
         }
         click.echo(json.dumps(document, indent=2))
         return
-    for name, versions in summary.releases.items():
-        older = f" and {len(versions) - 1} older" if len(versions) > 1 else ""
-        filters = str(summary.filters[name])
-        options = f" ({filters})" if filters else ""
-        newest = versions[0] if versions else "no release"
-        click.echo(table_row((name, f"{newest}{older}{options}"), (7,), gap=1))
+    _print_channels(summary)
     click.echo(
         f"copied {len(summary.copied)} of {len(summary.blobs)} blobs to {target}"
         f" ({megabytes_of(_bytes(summary.copied), _bytes(summary.blobs))})"
@@ -140,6 +135,15 @@ def oci(
         f"the metadata {'expires' if expires > now() else 'expired'} on {expires:%Y-%m-%d %H:%M}"
         " UTC; after that, machines need --accept-expired or MAX_METADATA_AGE"
     )
+
+
+def _print_channels(summary: exports.Summary) -> None:
+    for name, versions in summary.releases.items():
+        older = f" and {len(versions) - 1} older" if len(versions) > 1 else ""
+        filters = str(summary.filters[name])
+        options = f" ({filters})" if filters else ""
+        newest = versions[0] if versions else "no release"
+        click.echo(table_row((name, f"{newest}{older}{options}"), (7,), gap=1))
 
 
 def _open(destination: str, podman: Places, stack: ExitStack) -> exports.Destination:

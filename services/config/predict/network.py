@@ -40,9 +40,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if path.endswith((".link", ".netdev", ".rules")):
             names.update(_GIVES_NAME.findall(text))
         if present and path.startswith(KEY_FILES):  # NetworkManager's connection profiles
-            for name in re.findall(r"(?m)^interface-name=(?!eth\d)(\S+)", text):
-                if name not in present:
-                    yield about_file(path, f"{path}: this machine has no interface {name}", name)
+            yield from _absent_interfaces(path, text, set(present))
         if path.startswith(_NETWORKD):
             yield from _unknown_settings(path, text)
             yield from _key_files(path, text, setup)
@@ -50,6 +48,12 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     yield from _tunnels(setup)
     if "net.ifnames=0" not in setup.kernel_arguments and "eth0" not in names:
         yield from _positional_names(setup, names, has_interfaces=bool(present))
+
+
+def _absent_interfaces(path: str, text: str, present: set[str]) -> Iterator[Notice]:
+    for name in re.findall(r"(?m)^interface-name=(?!eth\d)(\S+)", text):
+        if name not in present:
+            yield about_file(path, f"{path}: this machine has no interface {name}", name)
 
 
 def _positional_names(

@@ -42,20 +42,25 @@ def diagnose(endpoint: Endpoint, tls: Tls | None) -> UnusableEndpointError | Non
     except OSError as error:
         if tls and tls.certificate and (expired := _expiry_error(tls.certificate)):
             return expired
-        # The server's TLS alert arrives as a reason such as TLSV1_ALERT_UNKNOWN_CA.
-        alert = str(getattr(error, "reason", "")).partition("_ALERT_")[2]
-        is_refusal = "CERTIFICATE" in alert or alert in ("UNKNOWN_CA", "DECRYPT_ERROR")
-        if not is_refusal:
-            return None
-        reason = alert.lower().replace("_", " ")
-        problem = f"{endpoint.text} does not accept the client certificate: {reason}"
-        return UnusableEndpointError(problem, OTHER_CA_HINT)
+        return _refusal(endpoint, error)
     if old_version is None:
         return None
     return UnusableEndpointError(
         f"{endpoint.text} is etcd {old_version[1].decode()}, which has no v3 API",
         "use a client of the v2 API, or move the data to a new cluster with etcdctl import",
     )
+
+
+def _refusal(endpoint: Endpoint, error: OSError) -> UnusableEndpointError | None:
+    """Return an error if the server has refused the client certificate."""
+    # The server's TLS alert arrives as a reason such as TLSV1_ALERT_UNKNOWN_CA.
+    alert = str(getattr(error, "reason", "")).partition("_ALERT_")[2]
+    is_refusal = "CERTIFICATE" in alert or alert in ("UNKNOWN_CA", "DECRYPT_ERROR")
+    if not is_refusal:
+        return None
+    reason = alert.lower().replace("_", " ")
+    problem = f"{endpoint.text} does not accept the client certificate: {reason}"
+    return UnusableEndpointError(problem, OTHER_CA_HINT)
 
 
 def _expiry_error(certificate: Path) -> UnusableEndpointError | None:

@@ -13,6 +13,7 @@ import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
+from itertools import chain
 from pathlib import Path
 
 from services.lib import files
@@ -86,20 +87,20 @@ def _list(host: ExtensionHost, kind: Kind) -> Iterator[Image]:
     """Yield the images of a kind, highest precedence first, without their release files."""
     store = ExtensionStore(host)
     seen = set()
-    for directory in kind.directories:
-        for path in sorted(host.path(directory).glob("[!.]*")):
-            content = _pick(host, path) if path.suffix == ".v" else Path(os.path.realpath(path))
-            if content is None or store.owns(path):
-                continue
-            file_name = path.name.removesuffix(".v")
-            name = file_name.removesuffix(".raw").removesuffix(f".{kind.name}")
-            try:
-                is_image = _is_image(file_name, content.stat().st_mode)
-            except OSError:  # The link may lead into a home directory, which the agent cannot see.
-                is_image = name in host.merged(kind)
-            if is_image:
-                yield Image(kind, name, path, content, shadowed=name in seen)
-                seen.add(name)
+    entries = (sorted(host.path(directory).glob("[!.]*")) for directory in kind.directories)
+    for path in chain.from_iterable(entries):
+        content = _pick(host, path) if path.suffix == ".v" else Path(os.path.realpath(path))
+        if content is None or store.owns(path):
+            continue
+        file_name = path.name.removesuffix(".v")
+        name = file_name.removesuffix(".raw").removesuffix(f".{kind.name}")
+        try:
+            is_image = _is_image(file_name, content.stat().st_mode)
+        except OSError:  # The link may lead into a home directory, which the agent cannot see.
+            is_image = name in host.merged(kind)
+        if is_image:
+            yield Image(kind, name, path, content, shadowed=name in seen)
+            seen.add(name)
 
 
 def _is_image(file_name: str, mode: int) -> bool:

@@ -167,6 +167,17 @@ def _find_slot(call: Call, holder: str) -> tuple[str, str]:
     only that lock group is searched.
     """
     locks = [lock for lock in call.items("locks") if call["lock"] in (None, lock["name"])]
+    matches = _matching_slots(locks, holder)
+    if not matches:
+        where = f" in the lock group {call['lock']}" if call["lock"] else ""
+        raise StrakeError(f"{holder} holds no slot{where}", "see the holders with `lock list`")
+    if len(matches) > 1:
+        hint = "name one by its ID and --lock, which `lock list` shows"
+        raise StrakeError(f"{holder} names the holders of {len(matches)} slots", hint)
+    return matches[0]
+
+
+def _matching_slots(locks: list[Record], holder: str) -> list[tuple[str, str]]:
     slots = [(lock["name"], client) for lock in locks for client in lock["holders"]]
     matches = [
         (name, client["id"])
@@ -175,16 +186,7 @@ def _find_slot(call: Call, holder: str) -> tuple[str, str]:
     ]
     # If the ID has slots in several lock groups, and one is the default group, that slot is meant.
     matches = [(name, lock_id) for name, lock_id in matches if name == _LOCK.default] or matches
-    matches = matches or [
-        (name, client["id"]) for name, client in slots if holder == client["alias"]
-    ]
-    if not matches:
-        where = f" in the lock group {call['lock']}" if call["lock"] else ""
-        raise StrakeError(f"{holder} holds no slot{where}", "see the holders with `lock list`")
-    if len(matches) > 1:
-        hint = "name one by its ID and --lock, which `lock list` shows"
-        raise StrakeError(f"{holder} names the holders of {len(matches)} slots", hint)
-    return matches[0]
+    return matches or [(name, client["id"]) for name, client in slots if holder == client["alias"]]
 
 
 def _set_slots(call: Call) -> None:

@@ -1,6 +1,8 @@
 """The counts of a group's machines by which a rollout is judged.
 
 Machines are not loaded one by one. The database counts those with the same facts together.
+
+A machine *soaks* by running the new version for some time after its update.
 """
 
 from __future__ import annotations

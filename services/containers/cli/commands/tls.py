@@ -49,14 +49,18 @@ def tls(args: Namespace, client: Client) -> int:
         raise UsageError("--san and --listen apply only to `gear tls enable`")
     else:
         outcomes = client.each(hosts, lambda host: client.request(host, "DELETE", "/tls"))
+    _print_states(outcomes, as_json=args.json)
+    return report_errors(outcomes)
+
+
+def _print_states(outcomes: list[Outcome[Host, Response]], *, as_json: bool) -> None:
     done = {str(outcome.item): outcome.value.data or {} for outcome in outcomes if outcome.value}
-    if args.json:
+    if as_json:
         print_json({"Hosts": done})
     else:
         for name, state in done.items():
             summary = f"listening on {state['Listen']}" if state else "the port is closed"
             print(f"{name}: {summary}")
-    return report_errors(outcomes)
 
 
 def _enable(
