@@ -62,10 +62,7 @@ def build(step: guest.Step) -> None:
         documents.write(replace(part, components=components, texts=texts), step.out, name)
     # The brand's own extensions, which are made of overlays and kernel modules.
     for name in step.params.get("extensions", ()):
-        folder = step.inputs["extensions"] / name
-        overlays = (folder / "overlay", folder / architecture.name / "overlay")
-        existing = (overlay for overlay in overlays if overlay.is_dir())
-        by_path = {file.path: file for overlay in existing for file in _files(overlay)}
+        by_path = _overlay_files(step.inputs["extensions"] / name, architecture.name)
         files = tuple(sorted(by_path.values()))
         part = documents.of_part(whole, name, f"extension {name}")
         owners = dict.fromkeys(by_path, collect.BRAND)
@@ -79,6 +76,13 @@ def build(step: guest.Step) -> None:
         )
         part = replace(part, components=components, texts=collect.licence_texts(drivers.packages))
         documents.write(part, step.out, f"extension-{name}")
+
+
+def _overlay_files(folder: Path, architecture: str) -> dict[str, File]:
+    """Return an extension's files by path. Those for the architecture replace the common ones."""
+    overlays = (folder / "overlay", folder / architecture / "overlay")
+    existing = (overlay for overlay in overlays if overlay.is_dir())
+    return {file.path: file for overlay in existing for file in _files(overlay)}
 
 
 def _files(overlay: Path) -> Iterator[File]:

@@ -208,6 +208,10 @@ def _run(datasources: dict[str, str], *, check: bool) -> int:
     if is_first_boot_only(metadata.user_data or b""):
         print("Detected an Ignition config. Exiting...")
         return 0
+    return _apply(metadata, system)
+
+
+def _apply(metadata: Metadata, system: sources.System) -> int:
     exported = nonempty_addresses(
         **{name: os.environ.get(f"COREOS_{name.upper()}") for name in addresses.NAMES}
     )

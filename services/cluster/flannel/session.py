@@ -95,9 +95,7 @@ async def run(
     is_owners_setup = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
     members_allocate = identity is not None and not is_owners_setup
     async with AsyncExitStack() as stack:
-        while (lock := try_lock(PATHS.owner_lock)) is None:
-            await asyncio.sleep(_LOCK_RETRY_S)
-        stack.callback(os.close, lock)
+        stack.callback(os.close, await _await_lock())
         if shared and members_allocate and config == etcd_config(Options(), identity):
             etcd = shared
         else:
@@ -120,6 +118,12 @@ async def run(
             stack.callback(health_server.close)
         started(controller)
         await controller.run()
+
+
+async def _await_lock() -> int:
+    while (lock := try_lock(PATHS.owner_lock)) is None:
+        await asyncio.sleep(_LOCK_RETRY_S)
+    return lock
 
 
 async def _ask_member(members: MemberClient, claim: Claim) -> Acquired:

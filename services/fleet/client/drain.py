@@ -77,6 +77,21 @@ class MachineDrain:
         self.interruptions = report.get("interruptions", {})
 
 
+def _follow(drain: MachineDrain, job_timeout: float) -> None:
+    """Wait until a drain has ended or stalled, or a job has run for too long."""
+    began_at = time.monotonic()
+    changed_at = began_at
+    while under_way := drain.under_way:
+        awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in under_way)
+        deadline = began_at + job_timeout if awaits_job else changed_at + _STALLED_S
+        if time.monotonic() >= deadline:
+            break
+        time.sleep(_POLL_S)
+        drain.refresh()
+        if drain.under_way != under_way:
+            changed_at = time.monotonic()
+
+
 @dataclass(frozen=True, slots=True)
 class LocalMachine:
     """This machine, through the socket of its own fleetd. The methods raise FleetError."""
@@ -98,17 +113,7 @@ class LocalMachine:
         """
         with self._connected() as client:
             drain = MachineDrain(client, self.machine_id, force=False, keep_single_writers=True)
-            began_at = time.monotonic()
-            changed_at = began_at
-            while under_way := drain.under_way:
-                awaits_job = any(unit["reason"].endswith(STILL_RUNNING) for unit in under_way)
-                deadline = began_at + timeout if awaits_job else changed_at + _STALLED_S
-                if time.monotonic() >= deadline:
-                    break
-                time.sleep(_POLL_S)
-                drain.refresh()
-                if drain.under_way != under_way:
-                    changed_at = time.monotonic()
+            _follow(drain, timeout)
         if unfinished := drain.under_way:
             running_jobs = [unit for unit in unfinished if STILL_RUNNING in unit["reason"]]
             unit = running_jobs[0] if running_jobs else unfinished[0]

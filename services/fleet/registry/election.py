@@ -30,21 +30,7 @@ async def campaign(
     The leader writes the value of `key` to the keys in `markers` too. A leader that has left one
     out runs an older release, and this machine replaces it without waiting.
     """
-    items, revision = await store.read(key)
-    may_take_over = Guard(key, exists=False)
-    replaced_lease = 0
-    for item in items:  # There is an item only if there is a leader.
-        leader, _, leaders_lease = (item.value or b"").decode().partition(" ")
-        if leader == machine_id and leaders_lease.isdecimal():
-            # An earlier process on this machine was killed as leader. Revoke its lease.
-            await store.revoke(int(leaders_lease))
-        elif markers and leaders_lease.isdecimal() and not await _is_marked(store, markers, item):
-            may_take_over = Guard(key, item.value)
-            replaced_lease = int(leaders_lease)
-        else:
-            # Wait until the leader's key is deleted.
-            async for _ in store.watch(key, revision + 1, only_deletes=True):
-                break
+    may_take_over, replaced_lease = await _await_turn(store, key, machine_id, markers)
     lease = await store.grant(ttl)
     value = f"{machine_id} {lease}".encode()
     puts = tuple((name, value) for name in (key, *markers))
@@ -62,6 +48,28 @@ async def campaign(
     finally:
         with suppress(StoreError):  # An error here must not swallow a cancellation.
             await store.revoke(lease)
+
+
+async def _await_turn(
+    store: Store, key: str, machine_id: str, markers: Sequence[str]
+) -> tuple[Guard, int]:
+    """Wait for a chance to lead. Return the guard for that, and a replaced leader's lease or 0."""
+    items, revision = await store.read(key)
+    may_take_over = Guard(key, exists=False)
+    replaced_lease = 0
+    for item in items:  # There is an item only if there is a leader.
+        leader, _, leaders_lease = (item.value or b"").decode().partition(" ")
+        if leader == machine_id and leaders_lease.isdecimal():
+            # An earlier process on this machine was killed as leader. Revoke its lease.
+            await store.revoke(int(leaders_lease))
+        elif markers and leaders_lease.isdecimal() and not await _is_marked(store, markers, item):
+            may_take_over = Guard(key, item.value)
+            replaced_lease = int(leaders_lease)
+        else:
+            # Wait until the leader's key is deleted.
+            async for _ in store.watch(key, revision + 1, only_deletes=True):
+                break
+    return may_take_over, replaced_lease
 
 
 async def _is_marked(store: Store, markers: Sequence[str], leader: Item) -> bool:

@@ -164,11 +164,9 @@ class Engine:
                 return Outcome(None, reason, checked=False)
             settings = self._env.settings()
             if not channel and settings.is_channel_undecided(self.recorder.state):
-                self.recorder.state, stale_metadata = self._with_channel(
-                    installer, settings, self.recorder.state, origin, periodic=periodic
+                stale_metadata = self._decide_channel(
+                    installer, settings, origin, periodic=periodic
                 )
-                status.save(self.recorder.state, self._env.state_path)  # before any installation
-                self._link = self._open_link(installer.running, self.recorder.state, channel)
                 # If the metadata is too old to choose a channel, a periodic check just waits. The
                 # owner gets an error, unless the owner has named the version to install.
                 if stale_metadata and periodic:
@@ -176,13 +174,7 @@ class Engine:
                     return Outcome(None, stale_metadata.message)
                 if stale_metadata and requested is None:
                     raise stale_metadata
-            pin = self.recorder.state.pin
-            if requested is not None and (pin is not None or requested < installer.running):
-                pin = requested
-                # Write the new pin to disk now, so that it survives a power failure during the
-                # attempt. The state in memory keeps the old pin until the attempt has succeeded.
-                # So after a failure, the end of the operation writes the old pin back.
-                status.save(replace(self.recorder.state, pin=pin), self._env.state_path)
+            pin = self._save_new_pin(requested, installer.running)
             request = self._request(settings, self.recorder.state, requested, channel, origin)
             outcome = self._attempt(installer, request, periodic=periodic)
             if outcome.checked:
@@ -254,6 +246,17 @@ class Engine:
             return f"{state.history[-1].version} is tried again later"
         return ""
 
+    def _save_new_pin(self, requested: Version | None, running: Version) -> Version | None:
+        """Return the pin that the machine has after a successful update."""
+        pin = self.recorder.state.pin
+        if requested is not None and (pin is not None or requested < running):
+            pin = requested
+            # Write the new pin to disk now, so that it survives a power failure during the
+            # attempt. The state in memory keeps the old pin until the attempt has succeeded.
+            # So after a failure, the end of the operation writes the old pin back.
+            status.save(replace(self.recorder.state, pin=pin), self._env.state_path)
+        return pin
+
     def _remember_channel(self, settings: Settings, given: str) -> None:
         """Store in the state which channel later checks follow.
 
@@ -267,6 +270,17 @@ class Engine:
         self.recorder.change(followed=self.recorder.state.followed or configured)
         if given:
             self.recorder.change(channel="" if given == configured else given, chosen_for=None)
+
+    def _decide_channel(
+        self, installer: Installer, settings: Settings, origin: Origin, *, periodic: bool
+    ) -> UpdateError | None:
+        """Choose and store a new machine's channel. Return the error of `_with_channel`."""
+        self.recorder.state, stale_metadata = self._with_channel(
+            installer, settings, self.recorder.state, origin, periodic=periodic
+        )
+        status.save(self.recorder.state, self._env.state_path)  # before any installation
+        self._link = self._open_link(installer.running, self.recorder.state, channel="")
+        return stale_metadata
 
     def _with_channel(
         self,

@@ -171,11 +171,7 @@ class _Server:
                 elif isinstance(error, StatusError):
                     raise
                 else:
-                    is_tls = isinstance(error.__cause__, ssl.SSLCertVerificationError)
-                    hint = error.hint
-                    if is_tls:
-                        hint += "; VAULT_CACERT names a private CA's file"
-                    raise ServiceError(f"{self._key}: {error}", hint) from error
+                    raise ServiceError(f"{self._key}: {error}", _hint(error)) from error
             except ValueError as error:
                 message = f"{self._key}: {without_secrets(self._url)} does not respond with JSON"
                 raise ServiceError(message, "check VAULT_ADDR") from error
@@ -218,6 +214,12 @@ class _Server:
                 f"{self._key}: cannot load the TLS files: {one_line(error)}",
                 "VAULT_CACERT, VAULT_CLIENT_CERT and VAULT_CLIENT_KEY must be absolute paths",
             ) from error
+
+
+def _hint(error: HttpError) -> str:
+    if isinstance(error.__cause__, ssl.SSLCertVerificationError):
+        return f"{error.hint}; VAULT_CACERT names a private CA's file"
+    return error.hint
 
 
 def _field(document: object, name: str) -> Any:

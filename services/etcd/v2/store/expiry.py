@@ -126,6 +126,15 @@ class Expiry:
         keyspace = self._keyspace
         if self._seen == keyspace.revision:
             return
+        keys = self._changed_keys()
+        self._seen = keyspace.revision
+        for count, key in enumerate(keys, 1):
+            self._examine(key, now, monotonic)
+            if not count % 500:
+                keyspace.pause()
+
+    def _changed_keys(self) -> set[bytes]:
+        keyspace = self._keyspace
         keys: set[bytes] = set()
         behind = keyspace.revision - self._seen
         if self._seen < keyspace.compacted or behind > keyspace.index.size(PREFIX, PREFIX_END):
@@ -138,11 +147,7 @@ class Expiry:
                     keys.add(KEYS + key if key.startswith(b"/") else key)
                 position = chunk.next_position()
                 keyspace.pause()
-        self._seen = keyspace.revision
-        for count, key in enumerate(keys, 1):
-            self._examine(key, now, monotonic)
-            if not count % 500:
-                keyspace.pause()
+        return keys
 
     def _examine(self, key: bytes, now: int, monotonic: float) -> None:
         """Bring the schedule up to date for one v3 key."""
