@@ -105,16 +105,20 @@ def _diff(machine: LocalFiles, options: argparse.Namespace) -> int:
         return 0
     for path, state in selected:
         if path in options.paths:
-            print(valid_utf8(_unified_diff(path, image.get(path), machine.read(path))), end="")
+            _print_differences(machine, path, state, image)
         else:
             print(f"{changes.LETTERS[state]} {valid_utf8(path)}")
-        if state == "conflict" and path in options.paths:
-            print(
-                f"hint: edit the file, then run `sudo {_NAME} keep {path}`; to use the release's "
-                f"version instead, run `sudo {_NAME} restore {path}`",
-                file=sys.stderr,
-            )
     return 0
+
+
+def _print_differences(machine: LocalFiles, path: str, state: str, image: Snapshot) -> None:
+    print(valid_utf8(_unified_diff(path, image.get(path), machine.read(path))), end="")
+    if state == "conflict":
+        print(
+            f"hint: edit the file, then run `sudo {_NAME} keep {path}`; to use the release's "
+            f"version instead, run `sudo {_NAME} restore {path}`",
+            file=sys.stderr,
+        )
 
 
 def _unified_diff(path: str, shipped: EtcFile | None, local: EtcFile | None) -> str:
@@ -150,16 +154,7 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
             )
     disk_warnings = disks.in_use(machine)
     with machine.locked():
-        if machine.has_files_in_memory():
-            merge.merge(machine)
-        if any(machine.read(path) != entry for path, (entry, _) in sources.items()):
-            with suppress(OSError):  # the disk is full; the backup of each file is checked
-                history.take(machine, "restore")
-        for path, (entry, saved) in sources.items():
-            _restore_file(machine, path, entry, saved)
-            record.forget(machine, [path])
-            if saved is not None:
-                revert.rebase(machine, saved.changes, [path], image)
+        _restore_files(machine, sources, image)
         if ca_store.SELECTION in options.paths:
             certificates.update(machine, image, image)
         if options.source:
@@ -212,6 +207,21 @@ def _shipped(path: str, image: Snapshot) -> EtcFile:
             command=f"sudo {_NAME} diff",
         )
     return image[path]
+
+
+def _restore_files(
+    machine: LocalFiles, sources: dict[str, tuple[EtcFile, HistoryEntry | None]], image: Snapshot
+) -> None:
+    if machine.has_files_in_memory():
+        merge.merge(machine)
+    if any(machine.read(path) != entry for path, (entry, _) in sources.items()):
+        with suppress(OSError):  # the disk is full; the backup of each file is checked
+            history.take(machine, "restore")
+    for path, (entry, saved) in sources.items():
+        _restore_file(machine, path, entry, saved)
+        record.forget(machine, [path])
+        if saved is not None:
+            revert.rebase(machine, saved.changes, [path], image)
 
 
 def _restore_file(

@@ -65,15 +65,19 @@ def parse_waiver(waive: Sequence[str], why: str, *, move_line: bool = False) -> 
     moves = [f"{LINE}:{ANY}"] if move_line else []
     waiver = Waiver((*names, *moves), published_reason(why))
     for name in names:
-        kind, colon, what = name.partition(":")
-        if not colon:
-            continue  # a requirement such as `days`, and not a loss
-        if kind not in LOSS_KINDS or not what:
-            kinds = ", ".join(LOSS_KINDS)
-            raise click.UsageError(f"{name!r} is not KIND:NAME of a loss; the kinds are {kinds}")
-        if not waiver.reason:
-            raise RefusedError("a waiver needs a reason", "give one with --why")
+        _check_loss(name, waiver)
     return waiver
+
+
+def _check_loss(name: str, waiver: Waiver) -> None:
+    kind, colon, what = name.partition(":")
+    if not colon:
+        return  # a requirement such as `days`, and not a loss
+    if kind not in LOSS_KINDS or not what:
+        kinds = ", ".join(LOSS_KINDS)
+        raise click.UsageError(f"{name!r} is not KIND:NAME of a loss; the kinds are {kinds}")
+    if not waiver.reason:
+        raise RefusedError("a waiver needs a reason", "give one with --why")
 
 
 def staged_qualifier(

@@ -136,23 +136,27 @@ def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
     for (_, purl), finding in chosen.items():
         purls.setdefault(finding, set()).add(purl)
     for finding in sorted(purls, key=lambda each: (each.id, each.source, each.source_version)):
-        # A purl names either a binary package, or the code that is statically linked into one.
-        source_label = f"{finding.source} {finding.source_version}"
-        labels = {binary.code_purl: source_label for binary in finding.binaries}
-        labels |= {binary.purl: f"{binary.name} {binary.version}" for binary in finding.binaries}
-        products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls[finding])
-        fix = finding.fixed_version if finding.status.applies else ""
-        # The reason that the vendor has given for a decision does not count towards the limit.
-        vendor_reason = finding.evidence if finding.basis is Basis.DECISION else ""
-        yield Statement(
-            finding.id,
-            _verdict(finding),
-            tuple(sorted(products)),
-            _line(finding.summary, _MAX_STATEMENT_TEXT),
-            finding.justification,
-            _line(_reason(finding), _MAX_STATEMENT_TEXT + len(vendor_reason)),
-            _line(f"{finding.source} {fix}", MAX_TEXT) if fix else "",
-        )
+        yield _statement(finding, purls[finding])
+
+
+def _statement(finding: Finding, purls: Iterable[str]) -> Statement:
+    # A purl names either a binary package, or the code that is statically linked into one.
+    source_label = f"{finding.source} {finding.source_version}"
+    labels = {binary.code_purl: source_label for binary in finding.binaries}
+    labels |= {binary.purl: f"{binary.name} {binary.version}" for binary in finding.binaries}
+    products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls)
+    fix = finding.fixed_version if finding.status.applies else ""
+    # The reason that the vendor has given for a decision does not count towards the limit.
+    vendor_reason = finding.evidence if finding.basis is Basis.DECISION else ""
+    return Statement(
+        finding.id,
+        _verdict(finding),
+        tuple(sorted(products)),
+        _line(finding.summary, _MAX_STATEMENT_TEXT),
+        finding.justification,
+        _line(_reason(finding), _MAX_STATEMENT_TEXT + len(vendor_reason)),
+        _line(f"{finding.source} {fix}", MAX_TEXT) if fix else "",
+    )
 
 
 def _verdict(finding: Finding) -> Verdict:

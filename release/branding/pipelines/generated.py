@@ -79,18 +79,19 @@ def save(
             f"{settings.brand}: {', '.join(edited)}",
             "pass --output DIR to compare them with the new ones, or --force to overwrite them",
         )
-    outcomes = {}
-    for name, content in wanted.items():
-        if content is None:
-            (root / name).unlink()
-            outcomes[name] = "removed"
-        elif existing.get(name) == content:
-            outcomes[name] = "unchanged"
-        else:
-            (root / name).parent.mkdir(parents=True, exist_ok=True)
-            files.write(root / name, content.encode())
-            outcomes[name] = "written"
-    return outcomes
+    return {name: _put(root / name, text, existing.get(name)) for name, text in wanted.items()}
+
+
+def _put(path: Path, content: str | None, before: str | None) -> str:
+    """Give a file its content, or remove it if that is None. Return what has happened."""
+    if content is None:
+        path.unlink()
+        return "removed"
+    if before == content:
+        return "unchanged"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    files.write(path, content.encode())
+    return "written"
 
 
 def _stamped(body: str, settings: Settings) -> str:

@@ -136,15 +136,23 @@ class ImagePlan:
         kept = {}
         for instance in self.wanted.instances:
             may_keep = self.request.amends or ids[instance.id] in self.record.rejected_images
-            if may_keep and (instance.id, instance.on) in placed:
-                component = self.wanted.components[instance.component]
-                old = current.description.components.get(instance.component)
-                image = self.machines[instance.on].images.get(component.template.image)
-                is_asked_for = component.pull or component.build or (image and image.built)
-                is_kept = self.request.amends or not is_asked_for
-                if old and old.template.image == component.template.image and is_kept:
-                    kept[instance.id] = current.image_ids[instance.id]
+            has_not_moved = (instance.id, instance.on) in placed
+            if (
+                may_keep
+                and has_not_moved
+                and not self._wants_new_image(instance, current.description)
+            ):
+                kept[instance.id] = current.image_ids[instance.id]
         return kept
+
+    def _wants_new_image(self, instance: Instance, deployed: Description) -> bool:
+        component = self.wanted.components[instance.component]
+        old = deployed.components.get(instance.component)
+        image = self.machines[instance.on].images.get(component.template.image)
+        if not old or old.template.image != component.template.image:
+            return True
+        is_asked_for = component.pull or component.build or (image and image.built)
+        return bool(is_asked_for) and not self.request.amends
 
     def rejected_images(self, steps: Sequence[Step], *, is_undone: bool) -> frozenset[str]:
         """Return the record's rejected images for the time after this run. See `kept_images`.

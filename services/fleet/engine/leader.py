@@ -14,6 +14,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Sequence, Set
+from typing import TYPE_CHECKING
 
 from services.fleet import architecture
 from services.fleet.engine.heap_freezer import HeapFreezer
@@ -28,6 +29,10 @@ from services.fleet.registry.election import campaign
 from services.fleet.registry.goal_keys import LEADER, MARKERS
 from services.fleet.registry.retry import Retry
 from services.fleet.scoped_tasks import TaskScope
+
+if TYPE_CHECKING:
+    from services.fleet.events import Event
+    from services.fleet.registry.feed import Feed
 
 log = logging.getLogger("strake.fleet.engine")
 
@@ -98,24 +103,13 @@ class Engine:
         with HeapFreezer(cluster) as freezer:
             async with self._registry.feed() as feed:
                 async for events in feed:
-                    decisions: list[Decision | GoalDecision] = []
-                    for count, event in enumerate(events, 1):
-                        decisions += step(cluster, event)
-                        freezer.maybe_freeze()
-                        if count % _YIELD_EVERY == 0:
-                            await asyncio.sleep(0)  # Let the lease renewals run.
-                    decisions += pursue(cluster)
+                    decisions = await _decide(cluster, events, freezer)
                     conflicts = await self._registry.write(decisions, leader_guard)
                     self._record_metrics(decisions, {decision.unit for decision in conflicts})
                     if conflicts:
                         await self._check_leadership(leader_guard)
                         feed.enqueue_later(conflicts, CONFLICT_DELAY_S)
-                    if cluster.timers:
-                        feed.enqueue_later(tuple(cluster.timers), MIN_HEALTHY_S)
-                        cluster.timers.clear()
-                    while cluster.new_deadlines:
-                        deadline = cluster.new_deadlines.pop()
-                        feed.enqueue_later([deadline], deadline.seconds)
+                    _set_timers(cluster, feed)
                     # A machine of the default architecture does not declare it in its metadata.
                     # Once a unit asks for an architecture, or an arm64 machine joins, the leader
                     # adds that metadata, so that `MachineMetadata=` can select such a machine.
@@ -147,3 +141,25 @@ class Engine:
             self._metrics.add("fleet_engine_task_count_total", count, type=task)
             if failed:
                 self._metrics.add("fleet_engine_task_failure_count_total", count, type=task)
+
+
+async def _decide(
+    cluster: ClusterState, events: Sequence[Event], freezer: HeapFreezer
+) -> list[Decision | GoalDecision]:
+    decisions: list[Decision | GoalDecision] = []
+    for count, event in enumerate(events, 1):
+        decisions += step(cluster, event)
+        freezer.maybe_freeze()
+        if count % _YIELD_EVERY == 0:
+            await asyncio.sleep(0)  # Let the lease renewals run.
+    decisions += pursue(cluster)
+    return decisions
+
+
+def _set_timers(cluster: ClusterState, feed: Feed) -> None:
+    if cluster.timers:
+        feed.enqueue_later(tuple(cluster.timers), MIN_HEALTHY_S)
+        cluster.timers.clear()
+    while cluster.new_deadlines:
+        deadline = cluster.new_deadlines.pop()
+        feed.enqueue_later([deadline], deadline.seconds)

@@ -57,8 +57,7 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     else:
         machine.granted_by = machine.granted_for = ""
     # The machine's present group hands the version out too, even if another group granted it.
-    source = state.catalog.source(state.group.channel)
-    if rollout and version in (rollout.version, *state.catalog.barriers(source, rollout.version)):
+    if rollout and _hands_out(state, rollout.version, version):
         is_listed = any(group is state and goal == rollout.version for group, goal in counts_for)
         if not is_listed:
             counts_for.append((state, rollout.version))
@@ -67,7 +66,17 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     last_failed = machine.failed_version
     was_error = not has_rolled_back(machine, last_failed)
     is_unresolved = was_error and is_newer(last_failed, machine.version)
-    machine.target = machine.failed_version = version
+    _record_failure(change, event, outcome)
+    for group, goal in counts_for or [(state, version)]:
+        # Without a grant, anybody could stop a rollout with one request.
+        if was_granted or (goal, machine.id) in group.participants:
+            failed_before = is_unresolved and last_failed != goal
+            count_failure(group, change, goal, event, failed_before=failed_before)
+
+
+def _record_failure(change: Change, event: Event, outcome: State) -> None:
+    machine = change.machine
+    machine.target = machine.failed_version = event.target
     machine.failed_at = change.now
     machine.installed_in = None
     machine.error_code = event.error_code
@@ -75,11 +84,12 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     machine.ordered_version = machine.ordered_at = None
     change.enter(outcome)
     change.explain(None)
-    for group, goal in counts_for or [(state, version)]:
-        # Without a grant, anybody could stop a rollout with one request.
-        if was_granted or (goal, machine.id) in group.participants:
-            failed_before = is_unresolved and last_failed != goal
-            count_failure(group, change, goal, event, failed_before=failed_before)
+
+
+def _hands_out(state: GroupState, goal: str, version: str) -> bool:
+    """Return whether a version is the goal of a group's rollout, or a barrier before it."""
+    source = state.catalog.source(state.group.channel)
+    return version in (goal, *state.catalog.barriers(source, goal))
 
 
 def infer_rollback(state: GroupState, change: Change, version: str, detail: str) -> None:

@@ -231,19 +231,25 @@ async def _store_packages(
         )
         if new:
             await conn.execute(packages.insert().values(rows.dump(new)))
-        before = _offered_in(old)
-        after = _offered_in(new)
-        for verb, names in (("added", after - before), ("withdrawn", before - after)):
-            if names:
-                await audit.record(
-                    conn,
-                    audit.SERVER,
-                    f"package.{verb}",
-                    app_id=OS_APP_ID,
-                    target=version,
-                    details={"channels": sorted(names)},
-                )
+        await _audit_offers(conn, version, old, new)
     return changed
+
+
+async def _audit_offers(
+    conn: AsyncConnection, version: str, old: Package | None, new: Package | None
+) -> None:
+    before = _offered_in(old)
+    after = _offered_in(new)
+    for verb, names in (("added", after - before), ("withdrawn", before - after)):
+        if names:
+            await audit.record(
+                conn,
+                audit.SERVER,
+                f"package.{verb}",
+                app_id=OS_APP_ID,
+                target=version,
+                details={"channels": sorted(names)},
+            )
 
 
 def _offered_in(package: Package | None) -> set[str]:
