@@ -115,7 +115,6 @@ def new_text(
         notes += _follow(current, files)
     for files in later:
         _follow(current, files)
-    since, version = versions
     texts = [
         note.text
         for note in notes
@@ -123,14 +122,10 @@ def new_text(
         # A hotfix may have had the note before the main branch was cut.
         if note.text != known.get(note.path) and not _version_of(note.path)
     ]
-    # Add the notes whose file names give a version that is new to the channel.
     latest_texts = {path: text for files in (*released, *later) for path, text in files.items()}
     for path, text in sorted(latest_texts.items()):
-        named_version = _version_of(path)
         is_reverted = path in reverted and path not in current
-        if not named_version or is_reverted:
-            continue
-        if named_version <= version and (since is None or named_version > since):
+        if _names_new_version(path, *versions) and not is_reverted:
             texts.append(text)
     return "\n\n".join(filter(str.strip, dict.fromkeys(texts)))
 
@@ -159,6 +154,13 @@ def _follow(current: dict[str, _Note], files: Files) -> list[_Note]:
             current[path] = _Note(path, text)
             new.append(current[path])
     return new
+
+
+def _names_new_version(path: str, since: Version | None, version: Version) -> bool:
+    named = _version_of(path)
+    if not named:
+        return False
+    return named <= version and (since is None or named > since)
 
 
 def _version_of(path: str) -> Version | None:

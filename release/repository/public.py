@@ -133,12 +133,7 @@ def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str
             current = store.read(TIMESTAMP) or b""
             if served == current:
                 break
-            ours = timestamp_version(current)
-            theirs = timestamp_version(served)
-            is_older_version = 0 < theirs < ours  # 0 stands for a malformed timestamp.
-            if not is_older_version:
-                raise _error(base, f"{address} is not this repository's timestamp")
-            problem = f"{address} has version {theirs} instead of {ours}"
+            problem = _describe_outdated(base, address, served, current)
         if waited_s >= WAIT_S:
             raise _error(base, f"after {waited_s:.0f} s, {problem}")
         if not failures:
@@ -149,6 +144,16 @@ def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str
     age = max(map(int, _MAX_AGE.findall(cache_control)), default=0)
     if age > WAIT_S:
         log(f"warning: caches may keep {address} for {age} s; let them obey its no-cache header")
+
+
+def _describe_outdated(base: str, address: str, served: bytes, current: bytes) -> str:
+    """Describe an older timestamp. Raises NotPublicError if `served` differs in another way."""
+    ours = timestamp_version(current)
+    theirs = timestamp_version(served)
+    is_older_version = 0 < theirs < ours  # 0 stands for a malformed timestamp.
+    if not is_older_version:
+        raise _error(base, f"{address} is not this repository's timestamp")
+    return f"{address} has version {theirs} instead of {ours}"
 
 
 def _size(client: Client, address: str) -> int | None:

@@ -89,12 +89,7 @@ def with_losses_accepted(
     accepted: dict[AcceptedLoss, None] = {}  # The keys are a set that keeps its order.
     blocking = []
     for loss in losses:
-        is_waived = any(_waives(pattern, loss) for pattern in waiver.names)
-        reason = _known_reason(state, version, loss)
-        # The text of `--why` takes precedence over a known reason. A waiver without `--why` keeps
-        # the known reason, and gets `NO_REASON` only if there is none.
-        if is_waived and (waiver.reason or not reason):
-            reason = waiver.reason or NO_REASON
+        reason = _reason(state, version, loss, waiver)
         if reason:
             accepted[AcceptedLoss(version, loss.name, loss.before, loss.after, reason)] = None
         else:
@@ -105,12 +100,22 @@ def with_losses_accepted(
     new = [decision for decision in accepted if decision.what not in published]
     for decision in new:
         channel = channel.with_exemption(decision.what, decision.reason, now)
-    unused = [
+    return channel, [*_notes(new, channel.name), *_needless_waivers(waiver, version, losses)]
+
+
+def _reason(state: PublishedState, version: Version, loss: Loss, waiver: Waiver) -> str:
+    """Return the reason to publish for a loss, which is empty if the loss blocks."""
+    is_waived = any(_waives(pattern, loss) for pattern in waiver.names)
+    known = _known_reason(state, version, loss)
+    return (waiver.reason or known or NO_REASON) if is_waived else known
+
+
+def _needless_waivers(waiver: Waiver, version: Version, losses: Sequence[Loss]) -> list[str]:
+    return [
         f"note: the waiver {pattern} is not needed, because {version} has no such loss"
         for pattern in waiver.names
         if not pattern.endswith(ANY) and not any(_waives(pattern, loss) for loss in losses)
     ]
-    return channel, [*_notes(new, channel.name), *unused]
 
 
 def _waives(pattern: str, loss: Loss) -> bool:
@@ -144,15 +149,18 @@ def _known_reason(state: PublishedState, version: Version, loss: Loss) -> str:
         for decision in accepted_losses(channel)
         if decision.name == loss.name and loss.release < decision.version <= version
     ]
-    if loss.before:
-        # A package may have gone back in several steps. Acceptances of 3 -> 2 and of 2 -> 1
-        # together cover the loss 3 -> 1, but neither 4 -> 1 nor 3 -> 0.
-        ranges = [decision for decision in decisions if decision.before]
-        covers_start = any(compare(decision.before, loss.before) >= 0 for decision in ranges)
-        covers_end = any(compare(decision.after, loss.after) <= 0 for decision in ranges)
-        if not (covers_start and covers_end):
-            return ""
+    if loss.before and not _cover_downgrade(decisions, loss):
+        return ""
     return max(decisions, key=lambda decision: decision.version).reason if decisions else ""
+
+
+def _cover_downgrade(decisions: Sequence[AcceptedLoss], loss: Loss) -> bool:
+    # A package may have gone back in several steps. Acceptances of 3 -> 2 and of 2 -> 1 together
+    # cover the loss 3 -> 1, but neither 4 -> 1 nor 3 -> 0.
+    ranges = [decision for decision in decisions if decision.before]
+    covers_start = any(compare(decision.before, loss.before) >= 0 for decision in ranges)
+    covers_end = any(compare(decision.after, loss.after) <= 0 for decision in ranges)
+    return covers_start and covers_end
 
 
 def _notes(decisions: Sequence[AcceptedLoss], channel: str) -> Iterator[str]:

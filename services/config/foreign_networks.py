@@ -82,24 +82,7 @@ def _translated(
     files: Sequence[File], generated_macs: Collection[str], notices: list[Notice]
 ) -> Iterator[File]:
     """Yield the networkd files for the key files. Add a notice for each file that is skipped."""
-    texts: dict[str, str] = {}
-    for file in files:
-        if file.path.rpartition("/")[0] != KEY_FILES:
-            continue
-        if file.mode is None or file.mode & 0o077:
-            reason = "NetworkManager ignores a file that others can read: use mode 0600"
-        elif isinstance(file.content, bytes) and len(file.content) > _MAX_BYTES:
-            reason = f"it has {len(file.content)} bytes, and the limit is {_MAX_BYTES >> 10} KiB"
-        elif file.content == b"" and not file.append:
-            reason = "it is empty"
-        elif not _text(file):
-            reason = "only content that is in the config itself is translated for systemd-networkd"
-        elif len(texts) == _MAX_KEY_FILES:
-            reason = f"at most {_MAX_KEY_FILES} key files are translated"
-        else:
-            texts[file.path] = _text(file)
-            continue
-        notices.append(about_file(file.path, f"{file.path} has no effect: {reason}"))
+    texts = _key_files(files, notices)
     if not texts:
         return
     # Imported lazily: few configs have key files.
@@ -113,6 +96,33 @@ def _translated(
         # Replace the directory and the prefix: …/zy-bond0.netdev becomes …/70-nm-bond0.netdev.
         name = file.path.rpartition("/")[2].partition("-")[2]
         yield replace(file, path=TRANSLATED + name, mode=0o644)
+
+
+def _key_files(files: Sequence[File], notices: list[Notice]) -> dict[str, str]:
+    texts: dict[str, str] = {}
+    for file in files:
+        if file.path.rpartition("/")[0] != KEY_FILES:
+            continue
+        reason = _why_skipped(file)
+        if not reason and len(texts) == _MAX_KEY_FILES:
+            reason = f"at most {_MAX_KEY_FILES} key files are translated"
+        if reason:
+            notices.append(about_file(file.path, f"{file.path} has no effect: {reason}"))
+        else:
+            texts[file.path] = _text(file)
+    return texts
+
+
+def _why_skipped(file: File) -> str:
+    if file.mode is None or file.mode & 0o077:
+        return "NetworkManager ignores a file that others can read: use mode 0600"
+    if isinstance(file.content, bytes) and len(file.content) > _MAX_BYTES:
+        return f"it has {len(file.content)} bytes, and the limit is {_MAX_BYTES >> 10} KiB"
+    if file.content == b"" and not file.append:
+        return "it is empty"
+    if not _text(file):
+        return "only content that is in the config itself is translated for systemd-networkd"
+    return ""
 
 
 def _names_interfaces(desired: DesiredState) -> bool:

@@ -81,14 +81,19 @@ def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
         return _not_affected(
             replace(finding, severity=Severity.UNRATED), "The record was withdrawn."
         )
-    ours = _parsed(wheel.version)
+    return _by_version(finding, row, wheel.version)
+
+
+def _by_version(finding: Finding, row: _AffectedPackage, version: str) -> Finding:
+    """Return an open finding with the status that a record gives our version."""
+    ours = _parsed(version)
     readable = [part for events in row.ranges for part in _readable_parts(events)]
     verdicts = [_judge(events, ours) for events in readable] if ours else []
     for verdict in verdicts:
         if verdict.status.applies:
             return replace(finding, status=verdict.status, fixed_version=verdict.fixed_version)
     listed = row.versions.split()
-    if wheel.version in listed or (ours and ours in map(_parsed, listed)):
+    if version in listed or (ours and ours in map(_parsed, listed)):
         return finding
     if not (ours and all(map(_is_readable, row.ranges))):
         return replace(finding, undetermined=True, note="the feed's versions cannot be compared")

@@ -98,17 +98,7 @@ def save(
     for listed in locks.values():
         local_files.add_to_store(listed, brand.directory, store)
     packages = {package.sha256: package for listed in locks.values() for package in listed}
-    unused = unused_sets(brand)
-    # A rebuild needs only the locks that are named packages.lock, and not bookworm.lock, say. From
-    # the lock of another architecture, such as arm64/packages.lock, it needs every package. From a
-    # lock for x86-64, it needs each package that is in at least one set that the brand uses.
-    needed = [
-        package
-        for path, listed in locks.items()
-        for package in listed
-        if path.name == "packages.lock"
-        and (path.parent.name in brand.architectures or not unused.issuperset(package.sets))
-    ]
+    needed = _needed_for_rebuild(locks, brand)
 
     def target(package: LockedPackage) -> Path:
         return _path(repository.directory, package)
@@ -133,6 +123,22 @@ def save(
     with suppress(MirrorError):
         fetch.fetch_available(lacking, target, connect, progress)
     return tuple(package for package in lacking if not stores.has_package(target(package), package))
+
+
+def _needed_for_rebuild(
+    locks: Mapping[Path, Iterable[LockedPackage]], brand: Brand
+) -> list[LockedPackage]:
+    unused = unused_sets(brand)
+    # A rebuild needs only the locks that are named packages.lock, and not bookworm.lock, say. From
+    # the lock of another architecture, such as arm64/packages.lock, it needs every package. From a
+    # lock for x86-64, it needs each package that is in at least one set that the brand uses.
+    return [
+        package
+        for path, listed in locks.items()
+        for package in listed
+        if path.name == "packages.lock"
+        and (path.parent.name in brand.architectures or not unused.issuperset(package.sets))
+    ]
 
 
 def _upload(

@@ -200,7 +200,6 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     """
     schedule = report.schedule
     attempt = report.scheduled
-    good = report.last_good
     # A failed attempt is reported only if it was made under the present schedule.
     if schedule and attempt and attempt.error and attempt.schedule == schedule.created:
         message = f"the scheduled backup of {_when(attempt.time)} failed: {attempt.error}"
@@ -219,6 +218,12 @@ def problem(report: Report, issuer: str, now: float, is_full: bool = False) -> P
     if due_at is not None and now > due_at + grace:
         message = f"the scheduled backup has been due since {_when(due_at)}"
         return Problem(message, "see `journalctl -u fleet` on the members", failing=True)
+    return _problem_of_last_backup(report, issuer, now)
+
+
+def _problem_of_last_backup(report: Report, issuer: str, now: float) -> Problem | None:
+    schedule = report.schedule
+    good = report.last_good
     save = "run `fleetctl backup run`" if schedule else "run `fleetctl backup save FILE`"
     if good is None:
         hint = save if schedule else f"{save}, or `fleetctl backup schedule DESTINATION`"

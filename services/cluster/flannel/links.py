@@ -90,12 +90,7 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
     alias = f"{_MARK}{kind}"
     if own.endpoint.mac:  # Only VXLAN has a MAC. Its device is also bound to the uplink's index.
         alias += f", {own.endpoint.mac}, {uplink.interface.index}"
-    commands = []
-    for interface in host.interfaces:
-        has_other_parameters = interface.name == name and interface.alias != alias
-        is_of_previous_backend = interface.name != name and interface.alias.startswith(_MARK)
-        if has_other_parameters or is_of_previous_backend:
-            commands.append(f"link delete {interface.name}")
+    commands = _deletions(host, name, alias)
     if not name:  # host-gw has no device.
         return commands
     device = host.interface(name)
@@ -115,6 +110,16 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
     if address not in present:
         commands.append(f"address add {address} dev {name}")
     commands += [f"address delete {other} dev {name}" for other in present if other != address]
+    return commands
+
+
+def _deletions(host: HostNetwork, name: str, alias: str) -> list[str]:
+    commands = []
+    for interface in host.interfaces:
+        has_other_parameters = interface.name == name and interface.alias != alias
+        is_of_previous_backend = interface.name != name and interface.alias.startswith(_MARK)
+        if has_other_parameters or is_of_previous_backend:
+            commands.append(f"link delete {interface.name}")
     return commands
 
 

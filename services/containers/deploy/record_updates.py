@@ -87,14 +87,7 @@ class RecordUpdates:
         current_hosts = set(record.current_hosts)
         for machine, volumes in zip(machines, volumes_now, strict=True):
             for step in (step for step in started if step.machine is machine):
-                written = {mount.source for mount in step.container.mounts if not mount.read_only}
-                new = volumes - machine.volumes
-                current_hosts |= {
-                    (machine.id, volume)
-                    for volume in new
-                    if (volume in written or volume_owner(volume) == step.name)
-                    and (machine.id, volume) not in record.copies
-                }
+                current_hosts |= _created_by(step, volumes - machine.volumes) - record.copies
         return replace(record, current_hosts=frozenset(current_hosts))
 
     def undone(self, record: Record, steps: Sequence[Step]) -> Record:
@@ -119,32 +112,11 @@ class RecordUpdates:
         claims = frozenset(
             (step.machine.id, step.name) for step in steps if step.action is Action.DELETE
         )
-        directories = {
-            (step.machine.id, mount.source)
-            for step in staying
-            for mount in step.container.volumes
-            if mount.is_host_path and not mount.read_only
-        }
-        # gear does not copy directories. If db-1 has moved to host2 with /srv/db, the user has
-        # copied that directory, or has chosen to start without it. Either way, host2's /srv/db is
-        # now the current one, and the entries for /srv/db on other hosts are dropped.
-        paths = {path for _, path in directories}
-        current_hosts = frozenset(
-            directories
-            | {
-                (machine_id, source)
-                for machine_id, source in record.current_hosts
-                if source not in paths
-            }
-        )
-        mounts = mounts_of(steps)
-        replaced = {(mount.instance, mount.path) for mount in mounts}
-        mounts |= {mount for mount in record.mounts if (mount.instance, mount.path) not in replaced}
         record = replace(
             record,
             claims=claims,
-            current_hosts=current_hosts,
-            mounts=mounts,
+            current_hosts=_with_directories(record, staying),
+            mounts=_with_mounts(record, steps),
             former_places=record.former_places - places_of(mounts_of(steps)),
             rejected_images=self.images.rejected_images(steps, is_undone=False),
             due_jobs=frozenset(),
@@ -166,6 +138,46 @@ class RecordUpdates:
         """
         repeats = self.request.rollback or self.request.description.instances
         return record.origin if repeats and record.origin else self.request.origin
+
+
+def _created_by(step: Step, new_volumes: Iterable[str]) -> set[tuple[str, str]]:
+    written = {mount.source for mount in step.container.mounts if not mount.read_only}
+    return {
+        (step.machine.id, volume)
+        for volume in new_volumes
+        if volume in written or volume_owner(volume) == step.name
+    }
+
+
+def _with_directories(record: Record, staying: Sequence[Step]) -> frozenset[tuple[str, str]]:
+    """Return the record's `current_hosts`, with the directories that the steps write to."""
+    directories = {
+        (step.machine.id, mount.source)
+        for step in staying
+        for mount in step.container.volumes
+        if mount.is_host_path and not mount.read_only
+    }
+    # gear does not copy directories. If db-1 has moved to host2 with /srv/db, the user has
+    # copied that directory, or has chosen to start without it. Either way, host2's /srv/db is
+    # now the current one, and the entries for /srv/db on other hosts are dropped.
+    paths = {path for _, path in directories}
+    return frozenset(
+        directories
+        | {
+            (machine_id, source)
+            for machine_id, source in record.current_hosts
+            if source not in paths
+        }
+    )
+
+
+def _with_mounts(record: Record, steps: Sequence[Step]) -> frozenset[DataMount]:
+    """Return the mounts of the steps, and those of the record that they do not replace."""
+    mounts = mounts_of(steps)
+    replaced = {(mount.instance, mount.path) for mount in mounts}
+    return mounts | {
+        mount for mount in record.mounts if (mount.instance, mount.path) not in replaced
+    }
 
 
 def places_of(mounts: Iterable[DataMount]) -> set[tuple[str, str]]:

@@ -83,6 +83,12 @@ def _findings(progress: Progress) -> Iterator[Finding]:
     for name in supervisor.abandoned():
         problem = f"an unfinished change has kept the former container of {name}"
         yield Finding(problem, partial(supervisor.settle, [name]), needs_repair=True)
+    yield from _unused_images_and_volumes(names, pinned)
+    for module, function in CLEAN_HOOKS:
+        yield from getattr(import_module(module), function)()
+
+
+def _unused_images_and_volumes(names: Sequence[str], pinned: set[str]) -> Iterator[Finding]:
     records = store.records()
     are_all_readable = len(records) == len(names)
     if are_all_readable:
@@ -96,8 +102,6 @@ def _findings(progress: Progress) -> Iterator[Finding]:
                 f"the deleted container {name} has left volumes; "
                 f"to remove their data: gear delete --volumes {name}"
             )
-    for module, function in CLEAN_HOOKS:
-        yield from getattr(import_module(module), function)()
 
 
 def _temporary_files() -> Iterator[Finding]:

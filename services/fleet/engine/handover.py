@@ -123,14 +123,17 @@ def _redirect_on_failure(
     reason = f"the new copy of {moves.describe(job.unit.name, failure)}"
     if not would_lose_copy and try_another_machine(scheduler, group, host, reason):
         return True
-    can_return = all(
-        member.is_wanted_on(source) or moves.can_return(cluster, member, source) for member in group
-    )
-    if can_return and not would_lose_copy:
+    if _can_return(cluster, group, source) and not would_lose_copy:
         redirect(scheduler, group, host, source, reason)
     else:
         _finish(scheduler, group, host)
     return True
+
+
+def _can_return(cluster: ClusterState, group: list[Job], source: MachineRecord) -> bool:
+    return all(
+        member.is_wanted_on(source) or moves.can_return(cluster, member, source) for member in group
+    )
 
 
 def _source_of(scheduler: Scheduler, group: list[Job]) -> MachineRecord | None:
@@ -149,15 +152,21 @@ def _finish(scheduler: Scheduler, group: list[Job], host: MachineRecord) -> None
     for member in group:
         cluster.clear_deadline(member.unit.name)
         cluster.set_source(member, None)
-        old_hosts = moves.old_hosts(cluster, member) if member.has_one_version else ()
-        for old in old_hosts:
-            for name in cluster.followers.get(member.unit.name, ()):
-                follower = cluster.jobs[name]
-                if follower.holder is old and follower.destination and follower.is_placed:
-                    _stop(scheduler, follower, old, reason)
+        if member.has_one_version:
+            _stop_followers(scheduler, member, reason)
         for other in cluster.hosts_of(member):
             if other is not host:
                 scheduler.unassign(member, other, reason, graceful=True)
+
+
+def _stop_followers(scheduler: Scheduler, job: Job, reason: str) -> None:
+    """Stop the units that wait beside a unit's old copies to follow it."""
+    cluster = scheduler.cluster
+    for old in moves.old_hosts(cluster, job):
+        for name in cluster.followers.get(job.unit.name, ()):
+            follower = cluster.jobs[name]
+            if follower.holder is old and follower.destination and follower.is_placed:
+                _stop(scheduler, follower, old, reason)
 
 
 def _stop(scheduler: Scheduler, job: Job, host: MachineRecord, reason: str) -> None:

@@ -101,6 +101,9 @@ class _Updating:
         # After the last unit, instances that have come to share a machine are moved apart.
         if not waiting:
             return None if self._separate_instances() else self._finish()
+        return self._begin_next_batch(waiting)
+
+    def _begin_next_batch(self, waiting: list[UnitUpdate]) -> GoalChange | None:
         next_template = template(waiting[0].name)
         candidates = [unit for unit in waiting if template(unit.name) == next_template]
         if overruled := list(filter(self._is_overruled, candidates)):
@@ -383,6 +386,16 @@ class _Updating:
         # `is_placed` means that the unit is not being removed from its holder.
         if job.is_placed and job.assignments[holder.machine.id].hash != job.unit.hash:
             return self._fits_no_machine(job)  # The scheduler has left the old version running.
+        if failure := self._failure_of_companion(job, holder):
+            return failure
+        verdict = self._judge_copy(unit, job, holder)
+        # A healthy new copy is not enough while an old copy is still meant to run, or while the new
+        # copy is being removed from its holder.
+        if verdict is True and (moves.old_hosts(self._cluster, job) or not job.is_placed):
+            return self._timeout(unit, job, holder) or False
+        return verdict
+
+    def _failure_of_companion(self, job: Job, holder: MachineRecord) -> Failure | None:
         # The other units of the group move to the new holder too. If one of them fails there while
         # its old copy is still running, the update of this unit has failed.
         _, *companions = moves.group_of(self._cluster, job)
@@ -391,12 +404,7 @@ class _Updating:
             if failure and moves.old_hosts(self._cluster, other):
                 cause = moves.describe(other.unit.name, failure)
                 return Failure("has a companion that is not up", cause=cause)
-        verdict = self._judge_copy(unit, job, holder)
-        # A healthy new copy is not enough while an old copy is still meant to run, or while the new
-        # copy is being removed from its holder.
-        if verdict is True and (moves.old_hosts(self._cluster, job) or not job.is_placed):
-            return self._timeout(unit, job, holder) or False
-        return verdict
+        return None
 
     def _judge_global(self, unit: UnitUpdate, job: Job) -> Failure | bool:
         """Like `_judge`, for a global unit.

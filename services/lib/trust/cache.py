@@ -76,16 +76,20 @@ class Cache:
             history.unlink()
         for folder in filter(Path.is_dir, (self.directory, history)):
             for entry in os.scandir(folder):
-                if entry.name in (_LOCK, _HISTORY):
-                    continue
-                plain = entry.is_file(follow_symlinks=False) and entry.name.endswith(".json")
-                # python-tuf makes root.json a symlink into the history, so that link is kept.
-                if plain or (entry.name == _ROOT and entry.is_file()):
+                if _is_valid(entry):
                     continue
                 if entry.is_dir(follow_symlinks=False):
                     shutil.rmtree(entry.path)
                 else:
                     os.unlink(entry.path)
+
+
+def _is_valid(entry: os.DirEntry[str]) -> bool:
+    if entry.name in (_LOCK, _HISTORY):
+        return True
+    plain = entry.is_file(follow_symlinks=False) and entry.name.endswith(".json")
+    # python-tuf makes root.json a symlink into the history, so that link is kept.
+    return plain or (entry.name == _ROOT and entry.is_file())
 
 
 def _sync(path: Path) -> None:

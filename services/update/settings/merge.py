@@ -11,6 +11,7 @@ reboots off, and one with `stops_updates` also stops the periodic update check. 
 update.conf has GROUP=beta and a drop-in has Environment=GROUP=stable, both are off, and
 `strakectl status` names the two files.
 
+Zincati is the update agent of Fedora CoreOS, and its *fragments* are its configuration files.
 `BRANCHES` are the built-in channels. A brand may add others, such as lts2027.
 """
 
@@ -423,18 +424,19 @@ def _window(
         )
     try:
         if periodic:
-            name = fragments.values.get("time_zone", "UTC")
-            zincati_zone = _zone("" if name == "localtime" else name, local)
-            return reboot_windows.Windows(
-                tuple(
-                    reboot_windows.parse_window(*window, zincati_zone)
-                    for window in fragments.windows
-                )
-            )
+            return _zincati_windows(fragments, local)
         return reboot_windows.parse_window(start, length, _zone(zone, local)) if start else None
     except reboot_windows.WindowError as error:
         where = fragments.files["window"] if periodic else "reboot window"
         raise reboot_windows.WindowError(f"{where}: {error.message}", error.hint) from error
+
+
+def _zincati_windows(fragments: Zincati, local: Path) -> reboot_windows.Windows:
+    name = fragments.values.get("time_zone", "UTC")
+    zone = _zone("" if name == "localtime" else name, local)
+    return reboot_windows.Windows(
+        tuple(reboot_windows.parse_window(*window, zone) for window in fragments.windows)
+    )
 
 
 def _zone(name: str, local: Path) -> datetime.tzinfo:

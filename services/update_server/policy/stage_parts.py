@@ -1,4 +1,8 @@
-"""Give each machine its `Part` in a rollout's stage. The module `evidence` counts the parts."""
+"""Give each machine its `Part` in a rollout's stage. The module `evidence` counts the parts.
+
+A machine has *soaked* once it has run the release for the stage's soak time. A `MachineCount`
+stands for several machines in the same situation.
+"""
 
 from __future__ import annotations
 
@@ -100,11 +104,7 @@ def part_of(rollout: Rollout, count: MachineCount, soak: float, waited: float) -
 def _part_before_update(rollout: Rollout, count: MachineCount, waited: float) -> Part:
     """Return the part of machines that the rollout has yet to update."""
     if count.is_updating:
-        # An update that has not ended after eight days no longer keeps its place. For a canary,
-        # the days count from when the stage began to wait. For any other machine, they begin again
-        # when its record changes.
-        under_way_for = waited if count.is_canary else min(count.age, waited)
-        return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
+        return _part_during_update(count, waited)
     # A named canary keeps its place for a day, whatever its state.
     if count.is_canary and waited < DAY:
         return Part.EXPECTED
@@ -124,6 +124,14 @@ def _part_before_update(rollout: Rollout, count: MachineCount, waited: float) ->
     # A machine outside the share that has a record was a substitute before.
     is_invited = count.in_share or count.has_record
     return Part.EXPECTED if is_invited and not count.is_silent else Part.SPARE
+
+
+def _part_during_update(count: MachineCount, waited: float) -> Part:
+    # An update that has not ended after eight days no longer keeps its place. For a canary,
+    # the days count from when the stage began to wait. For any other machine, they begin again
+    # when its record changes.
+    under_way_for = waited if count.is_canary else min(count.age, waited)
+    return Part.UPDATING if under_way_for < RESERVED_FOR else Part.UNABLE
 
 
 def _vanished(rollout: Rollout, machines: Sequence[MachineCount]) -> list[MachineCount]:

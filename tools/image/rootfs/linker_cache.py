@@ -70,18 +70,24 @@ def libraries(tree: Mapping[str, Node], architecture: Architecture) -> Iterator[
     """
     for folder, listed_as in reversed(_directories(tree, architecture).items()):
         for name in _names(tree, folder):
-            real = real_path(tree, f"{folder}/{name}")
-            if not real or real not in tree or tree[real].kind is Kind.DIRECTORY:
-                continue
-            if not (data := content(tree, real)).startswith(b"\x7fELF"):
-                continue
-            info = read_elf(io.BytesIO(data), f"{folder}/{name}")
-            soname = info.soname or real.rpartition("/")[2]
-            # ldconfig lists the soname, libz.so.1, and the link for compilers, libz.so, but not the
-            # file libz.so.1.3.
-            is_listed = name == soname or (name.endswith(".so") and soname.startswith(name))
-            if is_listed and info.machine == _MACHINES[architecture]:
+            if _is_listed(tree, f"{folder}/{name}", architecture):
                 yield name, f"{listed_as}/{name}"
+
+
+def _is_listed(tree: Mapping[str, Node], path: str, architecture: Architecture) -> bool:
+    real = real_path(tree, path)
+    if not real or real not in tree or tree[real].kind is Kind.DIRECTORY:
+        return False
+    data = content(tree, real)
+    if not data.startswith(b"\x7fELF"):
+        return False
+    info = read_elf(io.BytesIO(data), path)
+    name = path.rpartition("/")[2]
+    soname = info.soname or real.rpartition("/")[2]
+    # ldconfig lists the soname, libz.so.1, and the link for compilers, libz.so, but not the file
+    # libz.so.1.3.
+    has_listed_name = name == soname or (name.endswith(".so") and soname.startswith(name))
+    return has_listed_name and info.machine == _MACHINES[architecture]
 
 
 def _default_directories(architecture: Architecture) -> dict[str, str]:

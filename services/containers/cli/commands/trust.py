@@ -11,7 +11,7 @@ from typing import Any
 
 from services.containers.api.errors import Invalid
 from services.containers.cli.output import print_json
-from services.containers.client import Client, parse_host
+from services.containers.client import Client, Host, parse_host
 from services.containers.trust import download, keys, policy
 from services.lib.cli.table import format_table
 from services.lib.text.redaction import shown_location
@@ -40,33 +40,42 @@ def trust(args: Namespace, client: Client) -> None:
     From the first key on, podman, gear and fleet refuse every image that no rule accepts. Removing
     the last key undoes that. Docker Engine ignores the policy.
     """
-    host = parse_host(args.host)
-    changes = any((args.key, args.prefix, args.lookaside, args.unsigned, args.archives))
-    if args.list and (changes or args.remove):
-        raise Invalid("--list cannot be combined with a change")
-    if args.remove:
-        if args.lookaside or (args.key and args.archives):
-            raise Invalid("--remove takes --prefix with an optional key, or --archives")
-        for fingerprint in _fingerprints(args.key) if args.key else [""]:
-            query = {"prefix": args.prefix, "key": fingerprint, "archives": str(args.archives)}
-            report = client.request(host, "DELETE", "/trust", query=query).data
-    elif changes:
-        body = {
-            "Prefix": args.prefix,
-            "Key": base64.b64encode(_read(args.key)).decode() if args.key else "",
-            "Lookaside": args.lookaside,
-            "Unsigned": args.unsigned,
-            "Archives": args.archives,
-        }
-        report = client.request(host, "PUT", "/trust", body).data
-    else:
-        report = client.request(host, "GET", "/trust").data
+    report = _request(args, client)
     if args.json:
         print_json(report)
         return
     print(_as_text(report), flush=True)
     for warning in report["Warnings"]:
         print(f"warning: {warning}", file=sys.stderr)
+
+
+def _request(args: Namespace, client: Client) -> Any:
+    """Make the change that the flags ask for, if any, and return the host's policy."""
+    host = parse_host(args.host)
+    changes = any((args.key, args.prefix, args.lookaside, args.unsigned, args.archives))
+    if args.list and (changes or args.remove):
+        raise Invalid("--list cannot be combined with a change")
+    if args.remove:
+        return _remove(args, client, host)
+    if not changes:
+        return client.request(host, "GET", "/trust").data
+    body = {
+        "Prefix": args.prefix,
+        "Key": base64.b64encode(_read(args.key)).decode() if args.key else "",
+        "Lookaside": args.lookaside,
+        "Unsigned": args.unsigned,
+        "Archives": args.archives,
+    }
+    return client.request(host, "PUT", "/trust", body).data
+
+
+def _remove(args: Namespace, client: Client, host: Host) -> Any:
+    if args.lookaside or (args.key and args.archives):
+        raise Invalid("--remove takes --prefix with an optional key, or --archives")
+    for fingerprint in _fingerprints(args.key) if args.key else [""]:
+        query = {"prefix": args.prefix, "key": fingerprint, "archives": str(args.archives)}
+        report = client.request(host, "DELETE", "/trust", query=query).data
+    return report
 
 
 def _read(source: str) -> bytes:
