@@ -76,6 +76,11 @@ def with_caller_options(command: str, options: Mapping[str, object]) -> str:
         command = command.replace("./strake channels", "./strake verify")
     if command == _KEYS_INIT:
         command += " --generate"
+    return _with_accepted(command, values)
+
+
+def _with_accepted(command: str, values: Mapping[str, object]) -> str:
+    """Append those of the options in `values` that a command accepts and lacks."""
     try:
         subcommand, args = resolve_command(shlex.split(command)[1:])
     except ValueError:

@@ -51,16 +51,7 @@ def unapplied(root: Path, networks: Mapping[str, Settings]) -> Iterator[Problem]
             yield Problem(_KIND, message, hint, "warning", path)
         for interface in interfaces.get(path, ()):
             yield from _pending(root, interface, path, settings)
-        wanted = settings.get("Link", {}).get("MTUBytes", "")
-        if not wanted.isdecimal():
-            continue
-        for interface in interfaces.get(path, ()):
-            # A larger MTU is no problem: networkd raises it for the interface's VLANs.
-            mtu = int((interface / "mtu").read_text())
-            if mtu < int(wanted):
-                message = f"{interface.name} has the MTU {mtu}, but {path} sets {wanted}"
-                hint = f"check its maximum and its parent's MTU: networkctl status {interface.name}"
-                yield Problem(_KIND, message, hint, "warning", interface.name)
+        yield from _small_mtus(interfaces.get(path, ()), path, settings)
 
 
 def read_complaints() -> list[dict[str, Any]]:
@@ -96,6 +87,19 @@ def ignored_lines(root: Path, complaints: Iterable[Mapping[str, Any]]) -> Iterat
         message = f"systemd-networkd ignores {noun} {listed} of {path}"
         hint = f"see why in `journalctl -b -u systemd-networkd`, correct it, and run: {_RELOAD}"
         yield Problem(_KIND, message, hint, "warning", path)
+
+
+def _small_mtus(interfaces: Iterable[Path], path: str, settings: Settings) -> Iterator[Problem]:
+    wanted = settings.get("Link", {}).get("MTUBytes", "")
+    if not wanted.isdecimal():
+        return
+    for interface in interfaces:
+        # A larger MTU is no problem: networkd raises it for the interface's VLANs.
+        mtu = int((interface / "mtu").read_text())
+        if mtu < int(wanted):
+            message = f"{interface.name} has the MTU {mtu}, but {path} sets {wanted}"
+            hint = f"check its maximum and its parent's MTU: networkctl status {interface.name}"
+            yield Problem(_KIND, message, hint, "warning", interface.name)
 
 
 def _pending(root: Path, interface: Path, path: str, settings: Settings) -> Iterator[Problem]:

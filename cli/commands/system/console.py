@@ -86,9 +86,8 @@ def console(
     def show(tunnel: Tunnel) -> None:
         url = tunnel.link(user)
         click.echo(json.dumps({"url": url}) if as_json else url)
-        if no_browser or as_json:
-            return
-        if not _open_browser(url):
+        wants_browser = not (no_browser or as_json)
+        if wants_browser and not _open_browser(url):
             click.echo("no browser was found: open the link yourself", err=True)
 
     with suppress(KeyboardInterrupt), ExitStack() as stack:

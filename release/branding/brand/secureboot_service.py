@@ -79,18 +79,23 @@ def use_service_key(
     if not may_change:
         raise _changes_certificate(brand)
     certificate = _certificate(brand, key, now)
-    # The new certificate gets the first free file name, so that none is overwritten.
-    numbered = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
-    names = itertools.chain([CERTIFICATE], numbered)
-    new = next(name for name in names if not (brand.directory / name).exists())
-    (brand.directory / new).parent.mkdir(exist_ok=True)
-    files.write(brand.directory / new, certificate)
+    new = _save_certificate(brand, certificate)
     settings.rewrite(path, with_own_key(path, str(key.uri), new))
     if brand.keys.test:
         for test_file in filter(None, (brand.keys.secure_boot_key, old)):
             test_file.unlink()
     replaced = None if brand.keys.test else old
     return Move(str(key.uri), is_new_key=is_new, is_new_certificate=True, replaced=replaced)
+
+
+def _save_certificate(brand: Brand, certificate: bytes) -> Path:
+    """Write a certificate under the first free name. Return its path within the brand."""
+    numbered = (CERTIFICATE.with_stem(f"{CERTIFICATE.stem}-{n}") for n in itertools.count(2))
+    names = itertools.chain([CERTIFICATE], numbered)
+    new = next(name for name in names if not (brand.directory / name).exists())
+    (brand.directory / new).parent.mkdir(exist_ok=True)
+    files.write(brand.directory / new, certificate)
+    return new
 
 
 def _changes_certificate(brand: Brand) -> SecureBootKeyError:

@@ -36,19 +36,26 @@ def restart(names: Sequence[str], progress: Progress) -> list[Container]:
             for container in containers
             if container.name in followers or container.settings.network_owner
         ]
-        first = [container for container in containers if container not in later]
         try:
-            with ExitStack() as stack:
-                for container in containers:
-                    stack.enter_context(guards.stopping(container, progress))
-                    supervisor.mark_checked(container.name)
-                if first:
-                    systemd.restart_at_once(*(container.service for container in first))
-                if later:
-                    systemd.restart(*(container.service for container in later))
+            _restart_units(containers, later, progress)
         except proc.ProgramFailed:
             return []
         return [container for container in containers if network.process_of(container.name)]
+
+
+def _restart_units(
+    containers: Sequence[Container], later: Sequence[Container], progress: Progress
+) -> None:
+    """Restart containers at once, and then those of them that are in `later`."""
+    first = [container for container in containers if container not in later]
+    with ExitStack() as stack:
+        for container in containers:
+            stack.enter_context(guards.stopping(container, progress))
+            supervisor.mark_checked(container.name)
+        if first:
+            systemd.restart_at_once(*(container.service for container in first))
+        if later:
+            systemd.restart(*(container.service for container in later))
 
 
 def _only_needs_restart(container: Container) -> bool:

@@ -146,13 +146,16 @@ class Links:
                 return connected_link
             if self._clock() >= diagnose_at and not self._has_connected:
                 diagnose_at = FOREVER
-                reasons = await asyncio.gather(*(candidate.diagnose() for candidate in self._links))
-                if reasons[0] is not None and all(reasons):
-                    raise reasons[0]
+                await self._raise_if_all_unusable()
             if self._clock() + ROUND_PAUSE_S >= until:
                 raise await _unreachable(self._links)
             await asyncio.sleep(ROUND_PAUSE_S)
         return link
+
+    async def _raise_if_all_unusable(self) -> None:
+        reasons = await asyncio.gather(*(candidate.diagnose() for candidate in self._links))
+        if reasons[0] is not None and all(reasons):
+            raise reasons[0]
 
     async def _connect_any(self, until: float) -> Link | None:
         """Return the first link that connects, starting with the current one. None if all fail.

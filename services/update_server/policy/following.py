@@ -55,6 +55,20 @@ def follow(
     return rollouts.under_halt(group, rollout, now)
 
 
+def _with_progress(rollout: Rollout, earlier: Rollout) -> Rollout:
+    plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
+    progress = {name: getattr(earlier, name) for name in _PROGRESS}
+    # The thresholds that an operator chose for a downgrade do not apply to an upgrade.
+    if earlier.plan.downgrade and not plan.downgrade:
+        plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
+    by_variant = {
+        variant: replace(stage_state, since=None, elapsed=stage_state.elapsed if plan.ramp else 0)
+        for variant, stage_state in earlier.by_variant.items()
+    }
+    elapsed = earlier.elapsed if plan.ramp else 0
+    return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
+
+
 def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     """Let a new automatic rollout continue an `earlier` one of the same version.
 
@@ -68,24 +82,13 @@ def _continued(group: Group, rollout: Rollout, earlier: Rollout) -> Rollout:
     """
     is_still_serving = rollout.version in group.earlier and not rollout.plan.downgrade
     was_under_way = earlier.percent < 100 and earlier.plan.downgrade == rollout.plan.downgrade
-    plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
     if is_still_serving or was_under_way:
-        progress = {name: getattr(earlier, name) for name in _PROGRESS}
-        # The thresholds that an operator chose for a downgrade do not apply to an upgrade.
-        if earlier.plan.downgrade and not plan.downgrade:
-            plan = replace(plan, stop_after_failures=None, stop_above_percent=None)
-        by_variant = {
-            variant: replace(
-                stage_state, since=None, elapsed=stage_state.elapsed if plan.ramp else 0
-            )
-            for variant, stage_state in earlier.by_variant.items()
-        }
-        elapsed = earlier.elapsed if plan.ramp else 0
-        return replace(rollout, **progress, plan=plan, elapsed=elapsed, by_variant=by_variant)
+        return _with_progress(rollout, earlier)
     # A group whose policy has no plan reuses that of its last rollout. Suppose that 401.0.0 went
     # out in stages, and an operator then sent 402.0.0 to all machines at once. A new rollout of
     # 401.0.0 would inherit "all at once", which nobody chose for it, so it gets its old plan.
     inherits_all_at_once = rollout.percent >= 100 and not group.policy.plan
     if inherits_all_at_once and not earlier.plan.downgrade:
+        plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
         return replace(rollout, plan=plan, percent=stages.first_percent(plan))
     return rollout

@@ -211,7 +211,12 @@ def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollou
     rollout = replace(rollout, by_variant=by_variant, moved_at=now)
     if is_last_stage(rollout):
         return _waive(rollout)
-    leading = [variant for variant in names if by_variant[variant].stage == rollout.stage]
+    return _to_next_stage(rollout, now)
+
+
+def _to_next_stage(rollout: Rollout, now: float) -> Rollout:
+    by_variant = dict(rollout.by_variant)
+    leading = [variant for variant in by_variant if by_variant[variant].stage == rollout.stage]
     updated = [variant for variant in leading if _has_live_update(rollout, variant)]
     passed = [variant for variant in leading if has_passed(rollout, variant)]
     tested = passed or updated
