@@ -200,15 +200,20 @@ def parse_build_error(what: str, output: str, targets: str = "") -> BuildError:
             f"the Python package {requirement[1]} could not be fetched: {cause}",
             "set your index and its certificate in pip.conf, or PIP_INDEX_URL and PIP_CERT",
         )
+    return BuildError(
+        f"{what} could not be built: {_last_reason(output)}",
+        "see the full output",
+        command=f"./pants package {targets or what}",
+    )
+
+
+def _last_reason(output: str) -> str:
+    """Return the last exception that Pants has printed, or else its last line."""
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     lines = [line for line in lines if "--print-stacktrace" not in line]
     reason = next((line for line in reversed(lines) if _RAISED.match(line)), "")
     last_line = lines[-1] if lines else "no reason given"
-    return BuildError(
-        f"{what} could not be built: {reason or last_line}",
-        "see the full output",
-        command=f"./pants package {targets or what}",
-    )
+    return reason or last_line
 
 
 def _last_step_error(output: str) -> tuple[str, str]:

@@ -193,9 +193,7 @@ def _install(
     # must be in place before dpkg runs. The others, such as fonts, are for dpkg's triggers.
     # `root.trigger` arranges that they are added after the packages, and that the triggers run.
     apply.overlay(before, [node for path, node in inputs.files.items() if path in settings.reads])
-    root = ScratchRoot(work, spec.epoch)
-    if spec.params.get("vary"):
-        root = ScratchRoot(work, spec.epoch, time_zone=_TOMORROW, hostname=OTHER_HOST)
+    root = _scratch_root(spec, work)
     root.write(shipped_tools | before, source / "scratch")
     root.register(present, controls)
     root.trigger(
@@ -218,10 +216,7 @@ def _install(
     nodes = dict(difference.nodes)
     notices = licences.of_packages(after, {name: packages.paths[name] for name in shipped}, None)
     apply.overlay(nodes, [licences.archive(installed.NOTICES, notices)])
-    if not set(settings.needs_port_53).isdisjoint(shipped):
-        apply.overlay(nodes, [_NO_STUB_RESOLVER])
-    if "dnsmasq" in shipped:
-        apply.overlay(nodes, [_DNSMASQ_UPSTREAM])
+    _add_resolver_settings(nodes, shipped, settings.needs_port_53)
     for rule in settings.first_boot:
         if rule.name in shipped:
             first_boot.leave_out(nodes, rule)
@@ -236,6 +231,21 @@ def _install(
         read=inputs.paths,
     )
     return Installed(nodes, report)
+
+
+def _scratch_root(spec: StepSpec, work: Path) -> ScratchRoot:
+    if spec.params.get("vary"):
+        return ScratchRoot(work, spec.epoch, time_zone=_TOMORROW, hostname=OTHER_HOST)
+    return ScratchRoot(work, spec.epoch)
+
+
+def _add_resolver_settings(
+    nodes: dict[str, Node], shipped: tuple[str, ...], needs_port_53: Iterable[str]
+) -> None:
+    if not set(needs_port_53).isdisjoint(shipped):
+        apply.overlay(nodes, [_NO_STUB_RESOLVER])
+    if "dnsmasq" in shipped:
+        apply.overlay(nodes, [_DNSMASQ_UPSTREAM])
 
 
 def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:

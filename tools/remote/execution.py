@@ -1,5 +1,7 @@
 """Run one action on a server: upload it, follow it, retry it, and download its outputs.
 
+An *action* is a build step in the Remote Execution API, and an *operation* is one run of it.
+
 After a broken connection, the client waits for the server and reattaches to the operation. It
 starts the action again if the server has lost the operation or one of its blobs.
 """
@@ -184,15 +186,16 @@ class Execution:
         else:
             self._output.finish(result.stdout_raw or self._read(result.stdout_digest))
         stderr = (result.stderr_raw or self._read(result.stderr_digest)).decode("utf-8", "replace")
-        if result.exit_code == 0:
-            if missing:
-                what = f"a result without {', '.join(missing)}" if returned else "an empty result"
-                raise RemoteError(
-                    f"{self._url} reported success, but returned {what}",
-                    "the result was discarded; see the worker's log, or build without --remote",
-                )
-            self._download([returned[path] for path in self._action.outputs], directory)
-        return Result(result.exit_code, stderr)
+        if result.exit_code:
+            return Result(result.exit_code, stderr)
+        if missing:
+            what = f"a result without {', '.join(missing)}" if returned else "an empty result"
+            raise RemoteError(
+                f"{self._url} reported success, but returned {what}",
+                "the result was discarded; see the worker's log, or build without --remote",
+            )
+        self._download([returned[path] for path in self._action.outputs], directory)
+        return Result(0, stderr)
 
     def _failure(self, response: pb.ExecuteResponse) -> Exception:
         """Return the error for a status in a response. It is about the step, not the connection."""

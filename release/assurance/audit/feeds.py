@@ -1,4 +1,7 @@
-"""Get the feeds from their URLs or files, through the cache, and refuse those that are stale."""
+"""Get the feeds from their URLs or files, through the cache, and refuse those that are stale.
+
+A *feed* is a database of vulnerabilities: that of Debian, of the kernel, or of Python packages.
+"""
 
 import datetime
 import email.utils
@@ -197,10 +200,16 @@ class _Getter:
                     f"leave out --offline, or pass a copy with {kind.option} FILE",
                 )
             return cached
-        if cached and not self.settings.refresh:
-            is_fresh = self.now - cached.date <= self.settings.max_age
-            if is_fresh and 0 <= self.now - cached.checked < REUSE_S:
-                return cached
+        if cached and self._may_reuse(cached):
+            return cached
+        return self._download_or_cached(kind, url, cached)
+
+    def _may_reuse(self, cached: Copy) -> bool:
+        is_fresh = self.now - cached.date <= self.settings.max_age
+        is_just_checked = 0 <= self.now - cached.checked < REUSE_S
+        return not self.settings.refresh and is_fresh and is_just_checked
+
+    def _download_or_cached(self, kind: _Kind, url: str, cached: Copy | None) -> Copy:
         self.log(f"download {kind.title} {_shown(url)}")
         try:
             return self._download(kind, url, cached)

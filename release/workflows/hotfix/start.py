@@ -133,13 +133,7 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
     if isinstance(release, str):
         if release in channels and (current := channels[release].current):
             return current.version, [release]
-        if release in CHANNELS:
-            raise HotfixError(f"{release} has no release", "list them", command="./strake channels")
-        raise HotfixError(
-            f"{release} has no release",
-            "start it from stable",
-            command=f"./strake hotfix stable --channel {release}",
-        )
+        raise _no_release_in(release)
     release_channels = [name for name, channel in channels.items() if channel.offer(release)]
     if not release_channels:
         release_channels = [
@@ -152,6 +146,16 @@ def _locate(state: State, release: Version | str) -> tuple[Version, list[str]]:
             f"no channel contains {release}", "list the releases", command="./strake channels"
         )
     return release, release_channels
+
+
+def _no_release_in(channel: str) -> HotfixError:
+    if channel in CHANNELS:
+        return HotfixError(f"{channel} has no release", "list them", command="./strake channels")
+    return HotfixError(
+        f"{channel} has no release",
+        "start it from stable",
+        command=f"./strake hotfix stable --channel {channel}",
+    )
 
 
 def _target_channel(

@@ -66,10 +66,7 @@ class Zone:
     def look_up(self, name: Name, type_: int) -> Answer:
         """Answer a question."""
         if name[-len(self._origin) :] != self._origin:
-            # The name is outside the zone. A client may have appended its search domain, as in
-            # `db.cluster.internal.example.com`. That gets NXDOMAIN, and any other name is refused.
-            is_ours = any(name[at:][: len(self._origin)] == self._origin for at in range(len(name)))
-            return Answer(Code.NXDOMAIN if is_ours else Code.REFUSED)
+            return self._look_up_outside(name)
         labels = [label.decode("latin-1") for label in name[: -len(self._origin)]]
         if not labels:
             apex = self._soa, ResourceRecord(name, Type.NS, self._server)
@@ -78,6 +75,15 @@ class Zone:
             return Answer(Code.SERVFAIL)
         if any(label in _PROTOCOLS for label in labels[:2]):
             return self._look_up_port(name, labels, type_)
+        return self._look_up_service(name, labels, type_)
+
+    def _look_up_outside(self, name: Name) -> Answer:
+        # The name is outside the zone. A client may have appended its search domain, as in
+        # `db.cluster.internal.example.com`. That gets NXDOMAIN, and any other name is refused.
+        is_ours = any(name[at:][: len(self._origin)] == self._origin for at in range(len(name)))
+        return Answer(Code.NXDOMAIN if is_ours else Code.REFUSED)
+
+    def _look_up_service(self, name: Name, labels: list[str], type_: int) -> Answer:
         copies = self._copies(labels)
         if not copies:
             return Answer(Code.NXDOMAIN, authority=(self._soa,))

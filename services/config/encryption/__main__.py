@@ -1,4 +1,8 @@
-"""`strakectl encryption`: show and change how STATE and additional disks are unlocked."""
+"""`strakectl encryption`: show and change how STATE and additional disks are unlocked.
+
+STATE is the partition that holds /etc, /var and /home. To *bind* a volume is to let the TPM, or
+Tang servers on the network, unlock it at boot.
+"""
 
 from __future__ import annotations
 
@@ -86,15 +90,7 @@ def _dispatch(options: argparse.Namespace, state: State) -> None:
                 state.renew_recovery_key()
             print(state.reveal_recovery_key())
         case "bind" if options.name:
-            if options.also:
-                raise ConfigError("--also applies only to STATE", "leave out the volume")
-            volume = recovery.find(options.name, state.root)
-            volume.require_bindable()
-            key = _recovery_key(volume, options.key_file)
-            volume.bind(key)
-            print(f"The {_METHODS[volume.method]} unlocks {volume.name} at every boot again.")
-            _keep_consent(state.root)
-            _open(volume, key)
+            _bind_volume(options, state)
         case "bind":
             if options.key_file:
                 raise ConfigError("--key-file needs a volume", "STATE's recovery key is stored")
@@ -104,12 +100,28 @@ def _dispatch(options: argparse.Namespace, state: State) -> None:
                 text = change.describe(change.allow(state.root))
             print(text or "No volume depends on the state of Secure Boot.")
         case "open":
-            volume = recovery.find(options.name, state.root)
-            if _uses_tang(volume) and not (options.ask or options.key_file):
-                _open_by_network(volume.name, volume.source)
-            else:
-                is_open = volume.state == "unlocked"
-                _open(volume, b"" if is_open else _recovery_key(volume, options.key_file))
+            _open_volume(options, state)
+
+
+def _bind_volume(options: argparse.Namespace, state: State) -> None:
+    if options.also:
+        raise ConfigError("--also applies only to STATE", "leave out the volume")
+    volume = recovery.find(options.name, state.root)
+    volume.require_bindable()
+    key = _recovery_key(volume, options.key_file)
+    volume.bind(key)
+    print(f"The {_METHODS[volume.method]} unlocks {volume.name} at every boot again.")
+    _keep_consent(state.root)
+    _open(volume, key)
+
+
+def _open_volume(options: argparse.Namespace, state: State) -> None:
+    volume = recovery.find(options.name, state.root)
+    if _uses_tang(volume) and not (options.ask or options.key_file):
+        _open_by_network(volume.name, volume.source)
+    else:
+        is_open = volume.state == "unlocked"
+        _open(volume, b"" if is_open else _recovery_key(volume, options.key_file))
 
 
 def status_of(state: State) -> dict[str, object]:

@@ -47,10 +47,14 @@ def execute(steps: Iterable[Step], machine: Simulation) -> Iterator[Failure]:
             clues = (step.argv[-1],) if isinstance(step, Run) else ()
             yield Failure(Notice(error.message, clues, Level.ERROR))
         except (OSError, ValueError) as error:
-            reason = (error.strerror or "") if isinstance(error, OSError) else str(error)
-            action = f"write {step.path}" if isinstance(step, Write) else str(step)
-            text = f"cannot {action}: {reason[:1].lower()}{reason[1:]}"
-            yield Failure(Notice(text, (getattr(step, "path", "hostname"),), Level.ERROR))
+            yield _failure_of(step, error)
+
+
+def _failure_of(step: Step, error: OSError | ValueError) -> Failure:
+    reason = (error.strerror or "") if isinstance(error, OSError) else str(error)
+    action = f"write {step.path}" if isinstance(step, Write) else str(step)
+    text = f"cannot {action}: {reason[:1].lower()}{reason[1:]}"
+    return Failure(Notice(text, (getattr(step, "path", "hostname"),), Level.ERROR))
 
 
 def _change(step: Step, machine: Simulation) -> None:
@@ -82,13 +86,17 @@ def _run(step: Run, machine: Simulation) -> Iterator[Failure]:
         for name, reason in enable.run(step.argv, machine):
             yield Failure(Notice(reason, (name,), Level.ERROR), step.critical)
     elif program == "systemd-sysusers":
-        for path in machine.glob("/etc/sysusers.d/*.conf"):
-            for line in machine.text(path).split("\n"):
-                kind, name, *_ = [*line.split(), "-", "-"]  # as in `u NAME ID`, padded if shorter
-                if kind in ("u", "u!", "g"):
-                    shadow.add_system_account(name, machine, user=kind != "g")
+        _run_sysusers(machine)
     elif program == "mount":
         machine.mounts.append(machine.resolve(step.argv[-1]))
+
+
+def _run_sysusers(machine: Simulation) -> None:
+    for path in machine.glob("/etc/sysusers.d/*.conf"):
+        for line in machine.text(path).split("\n"):
+            kind, name, *_ = [*line.split(), "-", "-"]  # as in `u NAME ID`, padded if shorter
+            if kind in ("u", "u!", "g"):
+                shadow.add_system_account(name, machine, user=kind != "g")
 
 
 def _write(step: Write, machine: Simulation) -> None:

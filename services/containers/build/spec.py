@@ -1,4 +1,7 @@
-"""What to build, and how: geard's BuildImageRequest, without the source."""
+"""What to build, and how: geard's BuildImageRequest, without the source.
+
+geard is the earlier container daemon whose API gear implements.
+"""
 
 from __future__ import annotations
 
@@ -82,11 +85,7 @@ class Spec:
         full_tag(self.tag)  # This raises if the tag is invalid.
         if self.builder and not re.fullmatch(r"\w[\w.:@-]*(/\w[\w.:@-]*)*", self.builder, re.ASCII):
             raise Invalid(f"{shown_location(self.builder)!r} is not the name of an image")
-        for name, value in self.environment.items():
-            if not is_variable_name(name):
-                raise Invalid(f"{name!r} is not a valid name for a variable")
-            if not isinstance(value, str) or "\0" in value:
-                raise Invalid(f"the value of {name} must be text")
+        _check_variables(self.environment)
         if not (self.containerfile.isprintable() and re.fullmatch(r"[\w.-]*", self.target)):
             raise Invalid("the name of the Containerfile or of its stage is invalid")
         if "\0" in self.test:
@@ -99,3 +98,11 @@ class Spec:
             raise Invalid(f"{self.engine!r} is not an engine", f"use {' or '.join(ENGINES)}")
         if not 0 < self.timeout_s < 1 << 31:
             raise Invalid("the timeout must be a positive number of seconds")
+
+
+def _check_variables(environment: Mapping[str, str]) -> None:
+    for name, value in environment.items():
+        if not is_variable_name(name):
+            raise Invalid(f"{name!r} is not a valid name for a variable")
+        if not isinstance(value, str) or "\0" in value:
+            raise Invalid(f"the value of {name} must be text")

@@ -61,20 +61,7 @@ def log(request: Request) -> Response:
     A request without the parameter `follow` gets what geard sent: the log, followed for 30 seconds.
     With `follow=1` the log is followed without a limit, and with `follow=0` it is not followed.
     """
-    members: list[str] = []
-    for name in request.params["id"].split(","):
-        # A container of that name comes before a project or a service. If the name means none of
-        # the three, `store.get` raises the error for an unknown container.
-        found = [] if store.find(name) else deployments.containers_named(name)
-        members += found or [store.get(name).container.name]
-    # journalctl reads `+` as "or". Each container adds its own output, and that of its release
-    # step: the one-off command, such as a migration, that runs before a new version starts.
-    matches = []
-    for member in members:
-        matches += ["+", f"CONTAINER_NAME={release_name(member)}"]
-        if record := store.find(member):
-            own = systemd.journal_matches(record.container.service, record.container.podman_name)
-            matches += ["+", *own]
+    matches = _journal_matches(_containers_named(request.params["id"].split(",")))
     lines = request.query.get("lines", "30")
     if lines != "all" and not (lines.isascii() and lines.isdecimal() and len(lines) < 10):
         raise Invalid(f"the number of lines must be a number or 'all', not {lines!r}")
@@ -84,9 +71,31 @@ def log(request: Request) -> Response:
     argv += ["--follow"] if like_geard or request.flag("follow") else []
     if since := request.query.get("since"):
         argv.append(f"--since={_journal_time(since)}")
-    argv += matches[1:]  # The first match needs no `+` before it.
+    argv += matches
     seconds = _GEARD_LOG_S if like_geard else None
     return Response(stream=output_of(argv, seconds=seconds))
+
+
+def _containers_named(names: list[str]) -> list[str]:
+    members: list[str] = []
+    for name in names:
+        # A container of that name comes before a project or a service. If the name means none of
+        # the three, `store.get` raises the error for an unknown container.
+        found = [] if store.find(name) else deployments.containers_named(name)
+        members += found or [store.get(name).container.name]
+    return members
+
+
+def _journal_matches(members: list[str]) -> list[str]:
+    # journalctl reads `+` as "or". Each container adds its own output, and that of its release
+    # step: the one-off command, such as a migration, that runs before a new version starts.
+    matches = []
+    for member in members:
+        matches += ["+", f"CONTAINER_NAME={release_name(member)}"]
+        if record := store.find(member):
+            own = systemd.journal_matches(record.container.service, record.container.podman_name)
+            matches += ["+", *own]
+    return matches[1:]  # The first match needs no `+` before it.
 
 
 def _journal_time(text: str) -> str:

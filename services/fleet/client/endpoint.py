@@ -132,19 +132,22 @@ def dial(options: Options, url: SplitResult, cleanup: ExitStack) -> Dial:
         except (OSError, ValueError) as error:
             reason = getattr(error, "strerror", None) or error
             where = url.path if url.scheme in ("unix", "file") else url.netloc
-            hint = "check `systemctl status fleet`, or pass --endpoint or --tunnel"
-            if url.scheme == "https" and isinstance(error, FileNotFoundError | PermissionError):
-                hint = "check the files of --ca-file, --cert-file and --key-file"
-            elif isinstance(error, PermissionError):
-                hint = "run fleetctl with sudo, or as a member of the group fleet"
-            elif hasattr(error, "verify_message"):  # It is an ssl.SSLCertVerificationError.
-                if options.ca_file and options.cert_file:
-                    hint = ROTATION_HINT
-                else:
-                    hint = "pass the certificate of the server's authority with --ca-file"
+            hint = _hint(options, url, error)
             raise ApiError(f"cannot connect to {where}: {reason}", hint=hint) from error
 
     return open_socket
+
+
+def _hint(options: Options, url: SplitResult, error: Exception) -> str:
+    if url.scheme == "https" and isinstance(error, FileNotFoundError | PermissionError):
+        return "check the files of --ca-file, --cert-file and --key-file"
+    if isinstance(error, PermissionError):
+        return "run fleetctl with sudo, or as a member of the group fleet"
+    if not hasattr(error, "verify_message"):  # Only an ssl.SSLCertVerificationError has it.
+        return "check `systemctl status fleet`, or pass --endpoint or --tunnel"
+    if options.ca_file and options.cert_file:
+        return ROTATION_HINT
+    return "pass the certificate of the server's authority with --ca-file"
 
 
 def _direct(options: Options, url: SplitResult) -> socket.socket:

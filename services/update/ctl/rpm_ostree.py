@@ -139,14 +139,7 @@ def _status(args: argparse.Namespace) -> int:
 def _change(args: argparse.Namespace) -> int:
     """Run `upgrade`, `deploy` or `rebase`."""
     before = Releases.read()
-    revision = args.revision
-    channel = ""
-    if "branch" in args:  # only `rebase` has this option
-        if args.branch:  # the only positional argument is then the version
-            revision = args.refspec
-        if not (channel := channel_of(args.branch or args.refspec)):
-            raise NotOfferedError("no channel is given", "name one, such as stable")
-    revision = re.sub("^(version|revision)=", "", revision)
+    channel, revision = _channel_and_revision(args)
     version = str(before.resolve(revision)) if revision else ""
     if args.check or args.preview:
         return _preview(args, version, channel)
@@ -159,6 +152,17 @@ def _change(args: argparse.Namespace) -> int:
         lines.append(f"The machine is pinned to {pin}. To follow the channel: sudo strakectl unpin")
     _finish(args, document, lines)
     return UNCHANGED if args.unchanged_exit_77 and not changed else 0
+
+
+def _channel_and_revision(args: argparse.Namespace) -> tuple[str, str]:
+    revision = args.revision
+    channel = ""
+    if "branch" in args:  # only `rebase` has this option
+        if args.branch:  # the only positional argument is then the version
+            revision = args.refspec
+        if not (channel := channel_of(args.branch or args.refspec)):
+            raise NotOfferedError("no channel is given", "name one, such as stable")
+    return channel, re.sub("^(version|revision)=", "", revision)
 
 
 def _preview(args: argparse.Namespace, version: str, channel: str) -> int:

@@ -143,25 +143,29 @@ class Snapshot:
         """
         values = dict(self.values)
         for group in self._groups():
-            key = semaphore_key(group)
-            # The revision at which each holder's description was written, or 0 if it has none.
-            described_at = {
-                machine: self.revisions.get(holder_key(group, machine), 0)
-                for machine in _machines(self.values[key])
-            }
-            oldest = min(filter(None, described_at.values()), default=0)
-            revision = self.revisions.get(key, 0)
-            # Go back through the document's versions, as far as the oldest description.
-            for _ in range(_MAX_HISTORY):
-                if not 0 < oldest < revision or (before := earlier(key, revision - 1)) is None:
-                    break
-                earlier_document, earlier_revision = before
-                held = _machines(earlier_document)
-                for machine, written in described_at.items():
-                    if 0 < written < revision and machine not in held:
-                        values[holder_key(group, machine)] = b""
-                revision = earlier_revision
+            for machine in self._with_stale_description(group, earlier):
+                values[holder_key(group, machine)] = b""
         return replace(self, values=values)
+
+    def _with_stale_description(self, group: str, earlier: Earlier) -> Iterator[str]:
+        key = semaphore_key(group)
+        # The revision at which each holder's description was written, or 0 if it has none.
+        described_at = {
+            machine: self.revisions.get(holder_key(group, machine), 0)
+            for machine in _machines(self.values[key])
+        }
+        oldest = min(filter(None, described_at.values()), default=0)
+        revision = self.revisions.get(key, 0)
+        # Go back through the document's versions, as far as the oldest description.
+        for _ in range(_MAX_HISTORY):
+            if not 0 < oldest < revision or (before := earlier(key, revision - 1)) is None:
+                break
+            earlier_document, earlier_revision = before
+            held = _machines(earlier_document)
+            for machine, written in described_at.items():
+                if 0 < written < revision and machine not in held:
+                    yield machine
+            revision = earlier_revision
 
     def semaphore(self, group: str) -> Semaphore:
         """Return a group's semaphore. Raises LockError if its document is invalid."""

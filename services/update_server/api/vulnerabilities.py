@@ -367,16 +367,24 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
     """Say for how many machines the advisories are missing, old or incomplete."""
     if advisories.as_of is None:
         return [f"no vulnerability is known, because {_missing(advisories)}"]
-    missing = old = uncertain = 0
+    notes = [advisories.problem] if advisories.problem else []
+    notes += _coverage_notes(advisories, builds, now)
     gaps: Counter[str] = Counter()
+    for build, count in builds.items():
+        assessments = filter(None, advisories.of(build.version, build.flavor).values())
+        gaps.update({gap: count for assessment in assessments for gap in assessment.gaps})
+    for gap, count in gaps.most_common(_MAX_GAPS):
+        notes.append(f"machines whose release was not fully audited: {count} ({gap})")
+    return notes
+
+
+def _coverage_notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> list[str]:
+    missing = old = uncertain = 0
     for build, count in builds.items():
         # One assessment, or None, for each flavor that the build may have. There are several if the
         # machine does not report its flavor, and then each of them must have an assessment.
         assessments = advisories.of(build.version, build.flavor).values()
         dates = [assessment.as_of.timestamp() for assessment in assessments if assessment]
-        gaps.update(
-            {gap: count for assessment in assessments if assessment for gap in assessment.gaps}
-        )
         if not build.version:
             uncertain += count
         elif not dates or len(dates) < len(assessments):
@@ -384,16 +392,12 @@ def _notes(advisories: Advisories, builds: Mapping[Build, int], now: float) -> l
         elif now - min(dates) > published.STALE_AFTER.total_seconds():
             old += count
     days = published.STALE_AFTER.days
-    notes = [advisories.problem] if advisories.problem else []
-    if missing:
-        notes.append(f"machines whose release has no advisories: {missing}")
-    if old:
-        notes.append(f"machines whose release has only advisories older than {days} days: {old}")
-    if uncertain:
-        notes.append(f"machines that share an ID, or whose version is uncertain: {uncertain}")
-    for gap, count in gaps.most_common(_MAX_GAPS):
-        notes.append(f"machines whose release was not fully audited: {count} ({gap})")
-    return notes
+    counts = {
+        "machines whose release has no advisories": missing,
+        f"machines whose release has only advisories older than {days} days": old,
+        "machines that share an ID, or whose version is uncertain": uncertain,
+    }
+    return [f"{text}: {count}" for text, count in counts.items() if count]
 
 
 def _absent(rows: Sequence[sa.Row[Any]]) -> list[str]:

@@ -129,14 +129,19 @@ def draw(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     header = _line(_centred(title, width) for title, width in zip(titles, widths, strict=True))
     lines = [rule, header, rule]
     for row in wrapped:
-        for line_number in range(max(len(cell) for cell in row)):
-            cells = (cell[line_number] if line_number < len(cell) else "" for cell in row)
-            lines.append(
-                _line(f"{text:>{width}}" for text, width in zip(cells, widths, strict=True))
-            )
+        lines += _row_lines(row, widths)
     if rows:
         lines.append(rule)
     return "\n".join(lines) + "\n"
+
+
+def _row_lines(row: list[list[str]], widths: list[int]) -> list[str]:
+    """Draw one row, whose cells have been wrapped into lines."""
+    lines = []
+    for line_number in range(max(len(cell) for cell in row)):
+        cells = (cell[line_number] if line_number < len(cell) else "" for cell in row)
+        lines.append(_line(f"{text:>{width}}" for text, width in zip(cells, widths, strict=True)))
+    return lines
 
 
 def _line(cells: Iterable[str]) -> str:
