@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
+from pathlib import Path
 
 from cli.hints import with_caller_options
 from cli.progress.builds import log
@@ -56,10 +57,7 @@ class CommandRepository(Repository):
         self._undelivered.clear()
         if not publications:
             return
-        for note in dict.fromkeys(note for done in publications for note in done.notes):
-            log(note)
-        if pruned := [pruning for done in publications for pruning in done.pruned]:
-            log(_describe_pruning(pruned))
+        _log_notes(publications)
         written = {path for done in publications for path in done.written}
         written_names = {path.relative_to(self.store.directory).as_posix() for path in written}
 
@@ -68,15 +66,7 @@ class CommandRepository(Repository):
 
         try:
             update_served_copies(self, is_needed=is_needed)
-            if url := settings.load(self.store).public_url:
-                count = public.check(self.store, url, written, log)
-                log(f"checked {counted(count, 'file')} through {url}")
-            elif self.store.is_bucket:
-                command = with_caller_options("./strake repository configure", options)
-                log(
-                    f"warning: not checked as machines see it; set the URL: "
-                    f"{command} --public-url URL"
-                )
+            _check_public_url(self.store, written, options)
         except StrakeError as error:
             error.message = f"the change is published, but {error.message}"
             error.command = with_caller_options(error.command, options)
@@ -204,6 +194,22 @@ def may_be_served_elsewhere(store: Store) -> bool:
     with suppress(StrakeError):
         return not (store.is_bucket or served.load(store) or settings.load(store).public_url)
     return False
+
+
+def _log_notes(publications: Sequence[Publication]) -> None:
+    for note in dict.fromkeys(note for done in publications for note in done.notes):
+        log(note)
+    if pruned := [pruning for done in publications for pruning in done.pruned]:
+        log(_describe_pruning(pruned))
+
+
+def _check_public_url(store: Store, written: set[Path], options: Mapping[str, object]) -> None:
+    if url := settings.load(store).public_url:
+        count = public.check(store, url, written, log)
+        log(f"checked {counted(count, 'file')} through {url}")
+    elif store.is_bucket:
+        command = with_caller_options("./strake repository configure", options)
+        log(f"warning: not checked as machines see it; set the URL: {command} --public-url URL")
 
 
 def _behind(failures: Mapping[str, StrakeError | OSError]) -> RepositoryError:

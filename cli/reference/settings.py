@@ -84,16 +84,7 @@ class _RecordingTable(toml.Table):
 def brand_toml(root: Path) -> str:
     """Return the reference of brand.toml. Raises GenerateError."""
     texts = tomllib.loads(DESCRIPTIONS.read_text("utf-8"))["brand"]
-    directory = root / BRANDS / DEFAULT_BRAND
-    sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
-    # Run the real parser on the default brand, with sample values for the keys that it lacks.
-    # That fills `keys` with the type of each key, and whether it is optional.
-    keys: dict[str, tuple[str, bool]] = {}
-    for name, value in texts["sample"].items():
-        sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
-    # Each array gets at least one row, so that the parser reads the keys of its rows.
-    placeholder_rows = {name: [{"name": "a"}] for name in _ARRAYS}
-    brand.read_brand(_RecordingTable({**placeholder_rows, **sample}, "", keys), directory)
+    keys = _keys_of_parser(root / BRANDS / DEFAULT_BRAND, texts["sample"])
     _require_same("brand.toml", keys, texts["keys"])
     for key, (kind, _) in keys.items():
         if not kind:
@@ -112,6 +103,21 @@ def brand_toml(root: Path) -> str:
         parts += [f"## {title if name else 'Top-level keys'}"]
         parts += [table(("Key", "Meaning", "Value"), rows), texts["notes"].get(name, "")]
     return page("brand.toml", *parts, texts["after"])
+
+
+def _keys_of_parser(directory: Path, more_values: dict[str, Any]) -> dict[str, tuple[str, bool]]:
+    """Return the type of each key of brand.toml, and whether it is optional.
+
+    The real parser reads the brand in `directory`, with `more_values` for the keys that it lacks.
+    """
+    sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
+    keys: dict[str, tuple[str, bool]] = {}
+    for name, value in more_values.items():
+        sample[name] = {**sample.get(name, {}), **value} if isinstance(value, dict) else value
+    # Each array gets at least one row, so that the parser reads the keys of its rows.
+    placeholder_rows = {name: [{"name": "a"}] for name in _ARRAYS}
+    brand.read_brand(_RecordingTable({**placeholder_rows, **sample}, "", keys), directory)
+    return keys
 
 
 def update_conf_keys() -> str:

@@ -32,25 +32,28 @@ def degraded(root: Path, networks: Sequence[Settings]) -> Iterator[Problem]:
     """
     interfaces = root / "sys/class/net"
     for bond in names(root):
-        is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1  # IFF_UP
-        members = _text(interfaces / bond / "bonding/slaves").split()
-        down = [name for name in members if not _carries_traffic(interfaces, bond, name)]
-        total = max(len(members), _configured(bond, networks))
-        working = len(members) - len(down)
-        if not is_up or working == total:
-            continue
-        reasons = [f"{name} is down" for name in down]
-        if len(members) < total:
-            reasons.append("an interface is missing")
-        message = f"the bond {bond} has {working} of {total} links: {', '.join(reasons)}"
-        hint = f"check the cables and the switch, and see: cat /proc/net/bonding/{bond}"
-        is_stuck = any(_is_used_without_carrier(interfaces, bond, name) for name in down)
-        if is_stuck:
-            message += "; it has no link monitoring, so it does not fail over"
-            hint = "check the cables, add MIIMonitorSec=100ms to its .netdev file, and reboot"
-        yield Problem(
-            KIND, message, hint, "critical" if is_stuck or not working else "warning", bond
-        )
+        if problem := _problem(interfaces, bond, networks):
+            yield problem
+
+
+def _problem(interfaces: Path, bond: str, networks: Sequence[Settings]) -> Problem | None:
+    is_up = int(_text(interfaces / bond / "flags") or "0", 16) & 1  # IFF_UP
+    members = _text(interfaces / bond / "bonding/slaves").split()
+    down = [name for name in members if not _carries_traffic(interfaces, bond, name)]
+    total = max(len(members), _configured(bond, networks))
+    working = len(members) - len(down)
+    if not is_up or working == total:
+        return None
+    reasons = [f"{name} is down" for name in down]
+    if len(members) < total:
+        reasons.append("an interface is missing")
+    message = f"the bond {bond} has {working} of {total} links: {', '.join(reasons)}"
+    hint = f"check the cables and the switch, and see: cat /proc/net/bonding/{bond}"
+    is_stuck = any(_is_used_without_carrier(interfaces, bond, name) for name in down)
+    if is_stuck:
+        message += "; it has no link monitoring, so it does not fail over"
+        hint = "check the cables, add MIIMonitorSec=100ms to its .netdev file, and reboot"
+    return Problem(KIND, message, hint, "critical" if is_stuck or not working else "warning", bond)
 
 
 def _is_used_without_carrier(interfaces: Path, bond: str, name: str) -> bool:

@@ -55,21 +55,13 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     architecture = flavor.architecture(step)
     is_x86 = flavor.variant(step).is_x86
-    arguments = tuple(
-        argument
-        for name in ("cmdline.toml", "arguments.toml")
-        if name in step.inputs
-        for argument in cmdline.parse(textfile.read(step.inputs[name]), name, architecture)
-    )
+    arguments = _base_arguments(step)
     if brand.slot_mib != DEFAULT_SLOT_MIB:  # for coreos-install, which partitions the disk
         arguments += (f"strake.slot={brand.slot_mib}",)
     arguments += (*brand.kernel_arguments, *more_arguments)
     command_line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
-    if is_x86:
-        uname = kernel_release(kernel.read_bytes())
-    else:
-        uname = json.loads(kernel.with_name("kernel.json").read_text())["version"]
+    uname = _uname(kernel, is_x86=is_x86)
     unsigned = step.build / "plain.efi"
     guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {uname}")
     signing = loaders.Signing.of(brand)
@@ -121,6 +113,23 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
         guest.progress("not signed yet: Secure Boot accepts this build once a cut has signed it")
         metadata["unsigned"] = missing
     (step.out / "uki.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
+
+
+def _base_arguments(step: guest.Step) -> tuple[str, ...]:
+    architecture = flavor.architecture(step)
+    return tuple(
+        argument
+        for name in ("cmdline.toml", "arguments.toml")
+        if name in step.inputs
+        for argument in cmdline.parse(textfile.read(step.inputs[name]), name, architecture)
+    )
+
+
+def _uname(kernel: Path, *, is_x86: bool) -> str:
+    if is_x86:
+        return kernel_release(kernel.read_bytes())
+    version: str = json.loads(kernel.with_name("kernel.json").read_text())["version"]
+    return version
 
 
 def add_policy(

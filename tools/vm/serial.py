@@ -115,10 +115,8 @@ class Serial:
         with self._changed:
             while True:
                 open_line = Line(self._last_output_at, self._splitter.pending)
-                for line in [*self._lines, open_line][at:]:
-                    for pattern in compiled:
-                        if pattern.search(line.text):
-                            return Match(pattern.pattern, line)
+                if found := _first_match(compiled, [*self._lines, open_line][at:]):
+                    return found
                 at = max(at, len(self._lines))
                 if self._ended:
                     raise VmEnded(
@@ -184,6 +182,14 @@ class Serial:
 def wait_deadline(began: float, last_output: float, idle_timeout: float) -> float:
     """Return the time at which to stop waiting, given the start and the most recent output."""
     return min(last_output + idle_timeout, began + _MAX_WAIT_FACTOR * idle_timeout)
+
+
+def _first_match(patterns: Sequence[re.Pattern[str]], lines: Sequence[Line]) -> Match | None:
+    for line in lines:
+        for pattern in patterns:
+            if pattern.search(line.text):
+                return Match(pattern.pattern, line)
+    return None
 
 
 def _any(patterns: Sequence[str]) -> str:

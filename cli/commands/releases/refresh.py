@@ -2,7 +2,7 @@
 
 import datetime
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -129,12 +129,7 @@ def refresh(
     # Without the option, it fails if a channel without its key has expired and is still supported.
     # The check comes last, so that machines get the new timestamp in any case.
     required = [channel] if channel else _expired_in_support(brand, state)
-    for name in required:
-        try:
-            repo.keys.require_threshold(name)
-        except KeysError as error:
-            message = f"the timestamp is signed, but {name} cannot be renewed: {error.message}"
-            raise KeysError(message, error.advice, command=error.command) from error
+    _require_keys(repo, required)
     if as_json:
         document = {
             "signed": list(signed),
@@ -145,6 +140,15 @@ def refresh(
             "warnings": warnings,
         }
         click.echo(json.dumps(document, indent=2))
+
+
+def _require_keys(repo: Repository, channels: Iterable[str]) -> None:
+    for name in channels:
+        try:
+            repo.keys.require_threshold(name)
+        except KeysError as error:
+            message = f"the timestamp is signed, but {name} cannot be renewed: {error.message}"
+            raise KeysError(message, error.advice, command=error.command) from error
 
 
 def _upkeep_warnings(repo: Repository, state: State) -> Iterator[str]:

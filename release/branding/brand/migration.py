@@ -108,15 +108,10 @@ def _with_own_settings(
             text += f"\n[[container_image]]\nname = {toml.quote(name)}\n"
             images[name] = CarriedImage(name, f"localhost/{name}:latest")
         if not images[name].target:
-            table_start = rf"\[\[\s*container_image\s*\]\].*\n{_REST_OF_TABLE}"
-            name_line = rf"[ \t]*name\s*=\s*[\"']{re.escape(name)}[\"'].*\n"
-            text = _inserted(text, table_start + name_line, f"target = {toml.quote(address)}\n")
+            text = _with_target(text, name, address)
         images[name] = replace(images[name], target=address)
     if package_sets and not brand.package_sets:
-        header = r"\[\s*add\s*\].*\n"
-        if not re.search(rf"(?m)^[ \t]*{header}", text):
-            text += "\n[add]\n"
-        text = _inserted(text, header, f"package_sets = {json.dumps(package_sets)}\n")
+        text = _with_package_sets(text, package_sets)
     expected = replace(
         brand, images=tuple(images.values()), package_sets=package_sets or brand.package_sets
     )
@@ -129,6 +124,19 @@ def _with_own_settings(
             f"set {' and '.join(keys)}, and remove {_MACRO}() from BUILD",
         )
     return text
+
+
+def _with_target(text: str, name: str, address: str) -> str:
+    table_start = rf"\[\[\s*container_image\s*\]\].*\n{_REST_OF_TABLE}"
+    name_line = rf"[ \t]*name\s*=\s*[\"']{re.escape(name)}[\"'].*\n"
+    return _inserted(text, table_start + name_line, f"target = {toml.quote(address)}\n")
+
+
+def _with_package_sets(text: str, package_sets: tuple[str, ...]) -> str:
+    header = r"\[\s*add\s*\].*\n"
+    if not re.search(rf"(?m)^[ \t]*{header}", text):
+        text += "\n[add]\n"
+    return _inserted(text, header, f"package_sets = {json.dumps(package_sets)}\n")
 
 
 def _inserted(text: str, after: str, line: str) -> str:

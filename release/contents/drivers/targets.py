@@ -58,10 +58,8 @@ def _outside_of_git(brand_dir: Path, driver: Path) -> Iterator[str]:
         in_git = {brand_dir / name for name in WorkTree(brand_dir).files()}
     except GitError:
         return  # There are no commits to compare with.
-    if (
-        brand_dir / "brand.toml" not in in_git
-        or (brand_dir / driver).resolve() != brand_dir.resolve() / driver
-    ):
+    is_committed = brand_dir / "brand.toml" in in_git
+    if not is_committed or (brand_dir / driver).resolve() != brand_dir.resolve() / driver:
         return  # The brand is in no commit, or a symlink leads out of its directory.
     paths = sorted([brand_dir / driver, *(brand_dir / driver).rglob("*")])
     folders = [path for path in paths if path.is_dir() and not path.is_symlink()]
@@ -70,13 +68,15 @@ def _outside_of_git(brand_dir: Path, driver: Path) -> Iterator[str]:
             f"{nested[0]} is a git repository of its own, so a release would lack its sources: "
             "run git rm --cached on it, remove its .git, and add its files"
         )
-        return
+    else:
+        yield from _ignored_inputs(brand_dir, [path for path in paths if path not in in_git])
+
+
+def _ignored_inputs(brand_dir: Path, outside_of_git: list[Path]) -> Iterator[str]:
     ignored = [
         path.relative_to(brand_dir)
-        for path in paths
-        if path.is_file()
-        and path not in in_git
-        and _is_input(path.relative_to(brand_dir), brand_dir)
+        for path in outside_of_git
+        if path.is_file() and _is_input(path.relative_to(brand_dir), brand_dir)
     ]
     if ignored:
         more = f" and {len(ignored) - 1} more" if len(ignored) > 1 else ""

@@ -36,15 +36,9 @@ def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str
     if own := [entry for entry in added if entry not in current]:
         text = _text(tree, source, path)
         for entry in own:
-            # Only a decision has an `id`, which names its vulnerability.
-            if "id" in entry and _label(entry) in map(_label, current):
-                raise HotfixError(
-                    f"the hotfix branch has another {table} on {_label(entry)} in {path}",
-                    "remove it from one of the branches, and start the hotfix again",
-                )
+            _refuse_rival(entry, current, path, table)
             log(f"keeping this branch's own {table} on {_label(entry)}")
-            text += f"\n[[{table}]]\n"
-            text += "".join(f"{key} = {_value(value)}\n" for key, value in entry.items())
+            text += _as_toml(entry, table)
         # Leave the file alone if only its comments or its layout would change.
         if _parse(text, path) != _parse(_text(tree, "HEAD", path), path):
             settings.rewrite(tree.root / path, text)
@@ -52,6 +46,20 @@ def take(tree: WorkTree, source: str, path: Path, table: str, log: Callable[[str
         tree.take(source, path)
     elif tree.has_path("HEAD", path):
         (tree.root / path).write_text("")
+
+
+def _refuse_rival(entry: _Entry, current: list[_Entry], path: Path, table: str) -> None:
+    # Only a decision has an `id`, which names its vulnerability.
+    if "id" in entry and _label(entry) in map(_label, current):
+        raise HotfixError(
+            f"the hotfix branch has another {table} on {_label(entry)} in {path}",
+            "remove it from one of the branches, and start the hotfix again",
+        )
+
+
+def _as_toml(entry: _Entry, table: str) -> str:
+    lines = "".join(f"{key} = {_value(value)}\n" for key, value in entry.items())
+    return f"\n[[{table}]]\n{lines}"
 
 
 def _added(tree: WorkTree, source: str, path: Path, table: str) -> list[_Entry]:

@@ -44,14 +44,7 @@ def find(machines: Sequence[Json], text: str, *, prefer_up: bool = False) -> Jso
     A reinstalled machine has two records with one address. `prefer_up` selects the one that is up.
     An eviction must not, because it may be meant for either.
     """
-    # A label looks like `1a2b3c4d.../10.0.0.1`.
-    prefix = text.partition("/")[0].removesuffix("...").lower()
-    matches = [
-        machine
-        for machine in machines
-        if (prefix and machine["id"].startswith(prefix))
-        or text.lower() in (machine["address"], machine["hostname"].lower())
-    ]
+    matches = _named_by(text, machines)
     matches = [machine for machine in matches if machine["state"] not in _GONE] or matches
     if prefer_up and len({machine["address"] for machine in matches}) == 1:
         matches = [machine for machine in matches if machine["state"] == "up"] or matches
@@ -61,6 +54,17 @@ def find(machines: Sequence[Json], text: str, *, prefer_up: bool = False) -> Jso
         names = ", ".join(f"{machine['id']} ({machine['state']})" for machine in matches)
         raise FleetError(f"Several machines match {text}: {names}", "give the machine's ID")
     return matches[0]
+
+
+def _named_by(text: str, machines: Sequence[Json]) -> list[Json]:
+    # A label looks like `1a2b3c4d.../10.0.0.1`.
+    prefix = text.partition("/")[0].removesuffix("...").lower()
+    return [
+        machine
+        for machine in machines
+        if (prefix and machine["id"].startswith(prefix))
+        or text.lower() in (machine["address"], machine["hostname"].lower())
+    ]
 
 
 def evict(client: Client, flags: Arguments) -> int:

@@ -1,4 +1,8 @@
-"""Finds a policy for rebuilders that would keep the machine from ever updating, or is ignored."""
+"""Finds a policy for rebuilders that would keep the machine from ever updating, or is ignored.
+
+A *rebuilder* builds a release independently, and signs that it got the same files. The policy says
+how many of the rebuilders whose keys the machine has must have done so before it updates.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +27,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     try:
         value = _value(machine.text(_UPDATE_CONF))
         required = rebuilders.parse_required("0" if value is None else value)
-        texts = {path.rpartition("/")[2]: _key_text(setup, path) for path in paths}
-        if required:  # Only validate the known keys here. Their number is checked next.
-            rebuilders.policy(0, {name: text for name, text in texts.items() if text is not None})
-        if len(texts) < required and not setup.may_create(f"{DIRECTORY}/NAME.pem"):
-            raise rebuilders.too_few(required, len(texts))
+        _check_keys(setup, paths, required)
     except RebuilderPolicyError as error:
         path = next((key_file for key_file in paths if key_file in error.message), _UPDATE_CONF)
         text = f"the machine will install no update: {error.message}; {error.hint}"
@@ -36,6 +36,14 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     is_known = UNKNOWN not in machine.content(_UPDATE_CONF)
     if paths and value is None and is_known and KEY not in setup.everything:
         yield about_file(paths[0], f"{paths[0]} has no effect: set {KEY} in {_UPDATE_CONF}")
+
+
+def _check_keys(setup: ProvisionedMachine, paths: list[str], required: int) -> None:
+    texts = {path.rpartition("/")[2]: _key_text(setup, path) for path in paths}
+    if required:  # Only validate the known keys here. Their number is checked next.
+        rebuilders.policy(0, {name: text for name, text in texts.items() if text is not None})
+    if len(texts) < required and not setup.may_create(f"{DIRECTORY}/NAME.pem"):
+        raise rebuilders.too_few(required, len(texts))
 
 
 def _value(settings: str) -> str | None:

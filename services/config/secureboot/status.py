@@ -1,4 +1,8 @@
-"""The state of Secure Boot, and the owner's next step."""
+"""The state of Secure Boot, and the owner's next step.
+
+The *shim* is the program that the firmware may start before the boot loader. A key is trusted if it
+is in the firmware's list `db`, or is a machine owner key (MOK) of the shim.
+"""
 
 from __future__ import annotations
 
@@ -140,11 +144,15 @@ def _next_step(
         option = "" if state == "on" else " -s"
         return f"install the system: sudo coreos-install{option} -d DEVICE"
     if state == "on":
-        if plan.ready:
-            return "sudo strakectl secure-boot update"
-        return plan.waiting[0].hint if plan.waiting else None
+        return _next_update(plan)
     if not host.is_signed:
         return "this build is not signed: update to a release that was cut"
     if state == "off" and would_boot(host):
         return turn_on(volumes)
     return f"{ENROLL} --confirm" if volumes else ENROLL
+
+
+def _next_update(plan: updates.Plan) -> str | None:
+    if plan.ready:
+        return "sudo strakectl secure-boot update"
+    return plan.waiting[0].hint if plan.waiting else None

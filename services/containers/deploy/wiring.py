@@ -1,7 +1,7 @@
 """Turn a description's link rules into the links of its instances. There is no I/O.
 
-As in geard, each linked port of an instance has one local address, which is the same in every
-container that links to it.
+As in geard, gear's predecessor, each linked port of an instance has one local address, which is the
+same in every container that links to it.
 """
 
 from __future__ import annotations
@@ -51,14 +51,7 @@ class _Demand(NamedTuple):
 def assign_addresses(description: Description) -> Description:
     """Give each linked port a local address. It keeps its old one if the rules still allow that."""
     demands = _demands(description)
-    addresses: dict[tuple[str, int], Address] = {}
-    taken: set[Address] = set()
-    for instance in description.instances:
-        for internal, _, old in instance.ports:
-            demand = demands.get((instance.component, internal))
-            if demand and old and old not in taken and demand.accepts(old):
-                addresses[instance.id, internal] = old
-                taken.add(old)
+    addresses, taken = _kept_addresses(description, demands)
     for (component, internal), demand in demands.items():
         free = (address for address in demand.candidates(internal) if address not in taken)
         for instance in description.instances_of(component):
@@ -75,6 +68,21 @@ def assign_addresses(description: Description) -> Description:
         return replace(instance, ports=tuple(ports))
 
     return replace(description, instances=tuple(map(addressed, description.instances)))
+
+
+def _kept_addresses(
+    description: Description, demands: Mapping[tuple[str, int], _Demand]
+) -> tuple[dict[tuple[str, int], Address], set[Address]]:
+    """Return the old addresses that stay, by instance and port, and as a set."""
+    addresses: dict[tuple[str, int], Address] = {}
+    taken: set[Address] = set()
+    for instance in description.instances:
+        for internal, _, old in instance.ports:
+            demand = demands.get((instance.component, internal))
+            if demand and old and old not in taken and demand.accepts(old):
+                addresses[instance.id, internal] = old
+                taken.add(old)
+    return addresses, taken
 
 
 def links_of(description: Description, source: Instance, locate: Locate) -> tuple[Link, ...]:

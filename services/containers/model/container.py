@@ -359,19 +359,23 @@ def parse_ports(values: Iterable[str]) -> tuple[Port, ...]:
 def checked_volumes(volumes: Iterable[Volume]) -> tuple[Volume, ...]:
     """Return the volumes with normalized paths, sorted by path. Raises Invalid."""
     by_path: dict[str, Volume] = {}
-    for path, source, read_only in volumes:
-        for text in (path, source):
-            if ":" in text or not text.isprintable():
-                raise Invalid(f"the volume path {text!r} has a colon or a control character")
-        if not path.startswith("/") or normal_path(path) == "/":
-            raise Invalid(f"{path!r} is not an absolute path below /", _VOLUME_FORM)
-        if not re.fullmatch(r"|/.*|[A-Za-z0-9][A-Za-z0-9_.-]*", source):
-            raise Invalid(f"{source!r} is not an absolute path or a volume's name", _VOLUME_FORM)
-        normal_source = normal_path(source) if source.startswith("/") else source
-        volume = Volume(normal_path(path), normal_source, read_only)
+    for volume in map(_checked_volume, volumes):
         if by_path.setdefault(volume.path, volume) != volume:
             raise Invalid(f"two volumes have the path {volume.path}")
     return tuple(sorted(by_path.values()))
+
+
+def _checked_volume(volume: Volume) -> Volume:
+    path, source, read_only = volume
+    for text in (path, source):
+        if ":" in text or not text.isprintable():
+            raise Invalid(f"the volume path {text!r} has a colon or a control character")
+    if not path.startswith("/") or normal_path(path) == "/":
+        raise Invalid(f"{path!r} is not an absolute path below /", _VOLUME_FORM)
+    if not re.fullmatch(r"|/.*|[A-Za-z0-9][A-Za-z0-9_.-]*", source):
+        raise Invalid(f"{source!r} is not an absolute path or a volume's name", _VOLUME_FORM)
+    normal_source = normal_path(source) if source.startswith("/") else source
+    return Volume(normal_path(path), normal_source, read_only)
 
 
 def parse_volumes(values: Iterable[str]) -> tuple[Volume, ...]:

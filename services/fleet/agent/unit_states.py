@@ -161,16 +161,21 @@ class UnitStates:
         # Copy these values now, because other tasks may change the entries during each `await`.
         readings = [(entry, entry.status, entry.since) for entry in entries]
         for entry, status, since in readings:
-            displaced = entry.refusal or await self._diagnose(entry, status)
-            # The diagnosis takes time. Meanwhile, another refresh may have published a later
-            # reading, or the unit may have been started, stopped or replaced. This reading is then
-            # dropped.
-            is_current = entry.published < reading and entry.since == since
-            if is_current and self.entries.get(entry.unit.name) is entry:
-                entry.published = reading
-                self._publish(entry, _NOT_LOADED if displaced else status, displaced)
+            await self._diagnose_and_publish(entry, status, since, reading)
         self._refreshed.set()  # This wakes `wait_for`, whose next wait is on the new event.
         self._refreshed = asyncio.Event()
+
+    async def _diagnose_and_publish(
+        self, entry: Entry, status: UnitStatus, since: float, reading: int
+    ) -> None:
+        displaced = entry.refusal or await self._diagnose(entry, status)
+        # The diagnosis takes time. Meanwhile, another refresh may have published a later
+        # reading, or the unit may have been started, stopped or replaced. This reading is then
+        # dropped.
+        is_current = entry.published < reading and entry.since == since
+        if is_current and self.entries.get(entry.unit.name) is entry:
+            entry.published = reading
+            self._publish(entry, _NOT_LOADED if displaced else status, displaced)
 
     async def wait_for(self, entry: Entry, condition: Callable[[UnitStatus], bool]) -> None:
         """Wait until a unit's status satisfies `condition`."""
@@ -229,21 +234,7 @@ class UnitStates:
         timer = entry.timer
         run.was_up |= status.active == "active"
         run.settle(status, now())
-        outcome, cause = run.verdict(status, started=bool(entry.since), ends=entry.ends)
-        active = status.active
-        sub = status.sub
-        if displaced or (entry.override and active in RUNNING):
-            outcome = Outcome.REFUSED
-            cause = displaced or entry.override
-        if entry.stopping:
-            active = "deactivating"
-            outcome = Outcome.NONE
-            cause = entry.stop_error
-        elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
-            # systemd calls a unit that could not even be started `inactive`. Older clients do not
-            # read `outcome`, so they would miss the failure.
-            active = "failed"
-            sub = "failed"
+        active, sub, outcome, cause = _as_reported(entry, status, displaced)
         published = self.local.get(unit.name)
         before = published.state if published else None
         follows_image = unit.requirements.data is Data.AS_IMAGE
@@ -321,3 +312,23 @@ class UnitStates:
                     self.changed(self.entries[name], local.state)
             # The count of restarts is reset once a unit has stayed up, which no signal announces.
             self.refresh_soon(name for name, entry in self.entries.items() if entry.run.restarts)
+
+
+def _as_reported(entry: Entry, status: UnitStatus, displaced: str) -> tuple[str, str, Outcome, str]:
+    """Return the active state, the substate, the outcome and the cause that the cluster sees."""
+    outcome, cause = entry.run.verdict(status, started=bool(entry.since), ends=entry.ends)
+    active = status.active
+    sub = status.sub
+    if displaced or (entry.override and active in RUNNING):
+        outcome = Outcome.REFUSED
+        cause = displaced or entry.override
+    if entry.stopping:
+        active = "deactivating"
+        outcome = Outcome.NONE
+        cause = entry.stop_error
+    elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
+        # systemd calls a unit that could not even be started `inactive`. Older clients do not
+        # read `outcome`, so they would miss the failure.
+        active = "failed"
+        sub = "failed"
+    return active, sub, outcome, cause

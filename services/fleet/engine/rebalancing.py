@@ -115,11 +115,18 @@ class _Planner:
         ]
         for _, job in movable:
             job.failed_moves.clear()  # Machines to which earlier moves have failed are tried again.
+        self._separate_instances(movable)
+        self._even_out_counts(movable)
+        return tuple(self._moves.values())[:MAX_MOVES]
+
+    def _separate_instances(self, movable: list[tuple[MachineRecord, Job]]) -> None:
         for host, job in movable:
             if parting := separating_move(self._cluster, job):
                 self._add(
                     job, parting, f"the machine has {host.instances_of(job)} of its instances"
                 )
+
+    def _even_out_counts(self, movable: list[tuple[MachineRecord, Job]]) -> None:
         before = dict(self._counts)
         average = -(-sum(before.values()) // max(1, len(before)))  # Rounded up.
         for host, job in movable:
@@ -128,7 +135,6 @@ class _Planner:
                 if isinstance(move, Move) and self._evens_out(job, move):
                     reason = f"the machine has {before[host]} units, and the target is {average}"
                     self._add(job, move, reason)
-        return tuple(self._moves.values())[:MAX_MOVES]
 
     def _may_move(self, job: Job) -> bool:
         """Return whether a unit may move: nothing ties it to its machine, and it has one copy."""

@@ -78,16 +78,22 @@ def _tables() -> tuple[list[int], list[int], list[bool]]:
     emitted: list[int] = []
     for state in states:
         for nibble in range(16):
-            prefix = state
-            symbol = -1
-            for shift in (3, 2, 1, 0):
-                bit = (nibble >> shift) & 1
-                prefix = (prefix << 1) | bit
-                if prefix in symbols:
-                    symbol = symbols[prefix]
-                    prefix = 1
+            prefix, symbol = _after_nibble(state, nibble, symbols)
             next_states.append(index_of.get(prefix, _FAIL))
             emitted.append(symbol)
     # A string may end after up to seven one bits of padding.
     padded = {(1 << size) - 1 for size in range(1, 9)}
     return next_states, emitted, [state in padded for state in states]
+
+
+def _after_nibble(state: int, nibble: int, symbols: dict[int, int]) -> tuple[int, int]:
+    """Return the bits of the unfinished code, and the symbol that the nibble ends, or -1."""
+    prefix = state
+    symbol = -1
+    for shift in (3, 2, 1, 0):
+        bit = (nibble >> shift) & 1
+        prefix = (prefix << 1) | bit
+        if prefix in symbols:
+            symbol = symbols[prefix]
+            prefix = 1
+    return prefix, symbol

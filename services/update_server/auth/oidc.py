@@ -114,17 +114,8 @@ async def redeem(provider: Provider, attempt: Attempt, code: str, redirect_uri: 
             "redirect_uri": redirect_uri,
             "code_verifier": attempt.verifier,
         }
-        methods = metadata.get("token_endpoint_auth_methods_supported") or ["client_secret_basic"]
-        basic_auth = None
-        if provider.client_secret and "client_secret_basic" in methods:
-            basic_auth = (
-                quote(provider.client_id, safe=""),
-                quote(provider.client_secret, safe=""),
-            )
-        else:
-            form["client_id"] = provider.client_id
-            if provider.client_secret:
-                form["client_secret"] = provider.client_secret
+        credentials, basic_auth = _client_credentials(provider, metadata)
+        form |= credentials
         tokens = await _json(client, "POST", metadata["token_endpoint"], data=form, auth=basic_auth)
         keys = await _json(client, "GET", metadata["jwks_uri"])
         claims = verify(str(tokens.get("id_token")), keys, metadata["issuer"], provider, attempt)
@@ -133,14 +124,29 @@ async def redeem(provider: Provider, attempt: Attempt, code: str, redirect_uri: 
         if incomplete and metadata.get("userinfo_endpoint"):
             bearer = {"Authorization": f"Bearer {tokens.get('access_token')}"}
             user_info = await _json(client, "GET", metadata["userinfo_endpoint"], headers=bearer)
-            if user_info.get("sub") == claims["sub"]:
-                # The user info's `email_verified` must not vouch for another address in the token.
-                if "email" in claims and claims["email"] != user_info.get("email"):
-                    user_info = {
-                        name: value for name, value in user_info.items() if name != "email_verified"
-                    }
-                return {**user_info, **claims}
+            return _with_user_info(claims, user_info)
         return claims
+
+
+def _client_credentials(
+    provider: Provider, metadata: Claims
+) -> tuple[dict[str, str], tuple[str, str] | None]:
+    """Return the form fields, or else the login for HTTP Basic, that identify this server."""
+    methods = metadata.get("token_endpoint_auth_methods_supported") or ["client_secret_basic"]
+    if not provider.client_secret:
+        return {"client_id": provider.client_id}, None
+    if "client_secret_basic" in methods:
+        return {}, (quote(provider.client_id, safe=""), quote(provider.client_secret, safe=""))
+    return {"client_id": provider.client_id, "client_secret": provider.client_secret}, None
+
+
+def _with_user_info(claims: Claims, user_info: Claims) -> Claims:
+    if user_info.get("sub") != claims["sub"]:
+        return claims
+    # The user info's `email_verified` must not vouch for another address in the token.
+    if "email" in claims and claims["email"] != user_info.get("email"):
+        user_info = {name: value for name, value in user_info.items() if name != "email_verified"}
+    return {**user_info, **claims}
 
 
 def verify(token: str, keys: Claims, issuer: str, provider: Provider, attempt: Attempt) -> Claims:

@@ -79,9 +79,7 @@ class SimulatedMachine:
             answer = (yield self._request(check=True)) or UpdateCheck()
             self.reason = answer.reason
             if self.staged and answer.version != self.staged:
-                cancelled = self.staged
-                self.staged = ""
-                yield self._report(EventKind.DEFERRED, cancelled, "the update was cancelled")
+                yield self._cancel()
             if self.staged and not answer.hold_reboot:
                 if self.staged in self._behavior.silent_versions:
                     self.staged = ""
@@ -92,6 +90,11 @@ class SimulatedMachine:
                 if self.staged and not answer.hold_reboot:
                     continue  # Ask again at once, and reboot if the server still allows it.
             yield self._pause(answer.poll_interval_s)
+
+    def _cancel(self) -> AppRequest:
+        cancelled = self.staged
+        self.staged = ""
+        return self._report(EventKind.DEFERRED, cancelled, "the update was cancelled")
 
     def _install(self, offer: UpdateCheck) -> Life:
         version = offer.version

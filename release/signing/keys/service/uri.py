@@ -65,16 +65,7 @@ class ServiceUri:
         path = unquote(path.removeprefix("///") if scheme == AWS else path)
         if not re.fullmatch(syntax.path, path, re.ASCII):
             raise KeysError(f"{text!r} does not name a key", f"write it like {syntax.example}")
-        parameters: dict[str, str] = {}
-        for name, _, value in (part.partition("=") for part in query.split("&") if part):
-            if name not in syntax.parameters:
-                known = ", ".join(syntax.parameters)
-                raise KeysError(f"{text!r} has the unknown parameter {name!r}", f"known: {known}")
-            if name in parameters:
-                raise KeysError(f"{text!r} sets {name} twice")
-            if not re.fullmatch(syntax.parameters[name], unquote(value), re.ASCII):
-                raise KeysError(f"{text!r} has an invalid value for {name}")
-            parameters[name] = unquote(value)
+        parameters = _parameters(text, query, syntax)
         if scheme == COMMAND and "key" not in parameters:
             raise KeysError(f"{text!r} does not name a key", f"write it like {syntax.example}")
         return cls(scheme, path, parameters)
@@ -98,3 +89,17 @@ class ServiceUri:
             key = f"{self.parameters['key']}-{name}"
             return replace(self, parameters={**self.parameters, "key": key})
         return replace(self, path=f"{self.path}-{name}")
+
+
+def _parameters(text: str, query: str, syntax: _Syntax) -> dict[str, str]:
+    parameters: dict[str, str] = {}
+    for name, _, value in (part.partition("=") for part in query.split("&") if part):
+        if name not in syntax.parameters:
+            known = ", ".join(syntax.parameters)
+            raise KeysError(f"{text!r} has the unknown parameter {name!r}", f"known: {known}")
+        if name in parameters:
+            raise KeysError(f"{text!r} sets {name} twice")
+        if not re.fullmatch(syntax.parameters[name], unquote(value), re.ASCII):
+            raise KeysError(f"{text!r} has an invalid value for {name}")
+        parameters[name] = unquote(value)
+    return parameters

@@ -56,9 +56,13 @@ def daemon(args: Namespace, client: Client) -> None:
         print(f"The API is at {SOCKET}.")
         return
     logging.basicConfig(level=logging.INFO, format="%(message)s")
+    _serve(args.addresses, tcp_addresses, directory)
+
+
+def _serve(addresses: list[str], tcp_addresses: list[tuple[str, int]], directory: Path) -> None:
     with ExitStack() as stack:
         from_systemd = passed_sockets.take(lambda name: True)
-        paths = list(filter(None, map(_unix_path, args.addresses)))
+        paths = list(filter(None, map(_unix_path, addresses)))
         listeners = [
             *from_systemd,
             *(stack.enter_context(_listen_tcp(*address)) for address in tcp_addresses),
@@ -72,7 +76,7 @@ def daemon(args: Namespace, client: Client) -> None:
         _stop_on_signals(server)
         for listener in listeners[len(from_systemd) :]:
             log.info("listening on %s", listener.getsockname())
-        server.run(IDLE_S if from_systemd and not args.addresses else float("inf"))
+        server.run(IDLE_S if from_systemd and not addresses else float("inf"))
 
 
 def _stop_on_signals(server: Server) -> None:
