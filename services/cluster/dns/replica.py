@@ -98,17 +98,20 @@ class Replica:
             with suppress(StoreError):  # The agent logs that the registry is unreachable.
                 await self._read()
                 self.is_current.set()
-                async for items in self._store.watch(records.MARKER, self._revision + 1):
-                    # The marker is deleted when the registry is emptied. Read everything again, so
-                    # that the records are held and not deleted.
-                    if any(item.key == records.MARKER and item.value is None for item in items):
-                        break
-                    for item in items:
-                        self._apply(item)
-                    self._revision = items[-1].revision
-                    self._unsaved.set()
+                await self._apply_changes()
             self.is_current.clear()
             await asyncio.sleep(_RETRY_DELAY_S)
+
+    async def _apply_changes(self) -> None:
+        async for items in self._store.watch(records.MARKER, self._revision + 1):
+            # The marker is deleted when the registry is emptied. Read everything again, so that the
+            # records are held and not deleted.
+            if any(item.key == records.MARKER and item.value is None for item in items):
+                return
+            for item in items:
+                self._apply(item)
+            self._revision = items[-1].revision
+            self._unsaved.set()
 
     async def _read(self) -> None:
         """Read etcd's records into the zone. If the registry was replaced, hold the old ones."""
@@ -131,9 +134,8 @@ class Replica:
         has_gone_back = revision < self._revision
         if is_other_registry or has_gone_back or await self._has_other_history(in_etcd):
             self._hold()
-        for record in list(self._zone):
-            if record.key not in in_etcd and record.key not in self._held.get(record.unit, ()):
-                self._zone.delete(record.key)
+        for key in self._gone(in_etcd):
+            self._zone.delete(key)
         for record in in_etcd.values():
             self._put(record)
         self._marker = marker
@@ -152,15 +154,18 @@ class Replica:
         """
         if not self._revision:  # This machine has not followed etcd since it booted.
             return False
-        gone = [
+        for key in self._gone(in_etcd)[:_MAX_HISTORY_READS]:
+            if await self._store.lacked(key, self._revision):
+                return True
+        return False
+
+    def _gone(self, in_etcd: Container[str]) -> list[str]:
+        """Return the keys of the zone's records that are neither in etcd nor held."""
+        return [
             record.key
             for record in self._zone
             if record.key not in in_etcd and record.key not in self._held.get(record.unit, ())
         ]
-        for key in gone[:_MAX_HISTORY_READS]:
-            if await self._store.lacked(key, self._revision):
-                return True
-        return False
 
     def _apply(self, item: Item) -> None:
         if item.key == records.MARKER:

@@ -163,19 +163,25 @@ class Monitor:
         due = {key: problem for key, problem in by_key.items() if problem.not_before <= now}
         not_yet_due = [problem for problem in by_key.values() if problem.not_before > now]
         confirmed = {key: problem for key, problem in due.items() if key in self._seen}
+        self._log_new(confirmed)
+        self._log_ended(due)
+        self.current = confirmed
+        self._seen = set(due)
+        self._post_for_login([*confirmed.values(), *not_yet_due], now)
+        return len(confirmed) == len(due)
+
+    def _log_new(self, confirmed: dict[tuple[str, str], Problem]) -> None:
         for key, problem in confirmed.items():
             logged = self._logged.get(key)
             if not logged or (logged.severity, logged.hint) != (problem.severity, problem.hint):
                 log.warning("%s; %s", problem.message, problem.hint)
                 self._logged[key] = problem
+
+    def _log_ended(self, due: dict[tuple[str, str], Problem]) -> None:
         # A machine that is cut off cannot tell whether the other problems have ended.
         if {kind for kind, _ in due}.isdisjoint((*_CUT_OFF, "no-member-api")):
             for key in self._logged.keys() - due.keys():
                 log.info("no longer a problem: %s", self._logged.pop(key).message)
-        self.current = confirmed
-        self._seen = set(due)
-        self._post_for_login([*confirmed.values(), *not_yet_due], now)
-        return len(confirmed) == len(due)
 
     def _post_for_login(self, found: Iterable[Problem], now: float) -> None:
         """Store the problems for the login message, except minor ones and those that etcd shows."""

@@ -86,10 +86,7 @@ def finish(current: RebootRecord) -> None:
             obstacle = _unhealthy(current) or obstacle
         if obstacle is None:
             _block_abandoned(current)
-            _release(current)
-            if current.earlier and not _same(current.earlier.lock, current.lock):
-                with contextlib.suppress(LockError):  # The old lock's server may be gone for good.
-                    _release(current.earlier)
+            _release_with_earlier(current, current.lock)
         elif _keep(current, obstacle.message, failed=failed):
             raise LockError(
                 f"this machine holds the reboot lock: {obstacle.message}", obstacle.hint
@@ -199,6 +196,14 @@ def _release(current: RebootRecord) -> None:
             f"the reboot lock cannot be released yet: {error.message}", error.hint
         ) from error
     print("the reboot lock is released", flush=True)
+
+
+def _release_with_earlier(current: RebootRecord, lock: Lock) -> None:
+    """Release this reboot's lock, and an earlier reboot's if that is another one."""
+    _release(current)
+    if current.earlier and not _same(current.earlier.lock, lock):
+        with contextlib.suppress(LockError):  # The old lock's server may be gone for good.
+            _release(current.earlier)
 
 
 def _with_lock(current: RebootRecord, action: Callable[[Lock], T]) -> T:
