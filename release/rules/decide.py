@@ -295,14 +295,7 @@ class _Draft:
         """
         channel = self.state.channel(name)
         for version in request.remove_barriers:
-            barrier_versions = (
-                barrier.version
-                for holder in self.state.channels.values()
-                for barrier in holder.barriers
-            )
-            if version not in barrier_versions:
-                message = f"{version} is not a barrier"
-                raise RepositoryError(message, "list the barriers", command="./strake rules")
+            self._require_barrier(version)
             why = _reason(request.why, "removing a barrier")
             channel = barriers.without_barrier(channel, version)
             channel = channel.with_exemption(f"removed the barrier {version}", why, self.now)
@@ -432,6 +425,12 @@ class _Draft:
                         f"warning: {name} offers {offer.version} without a barrier of {new.name}; "
                         f"add it with `rollout {offer.version} {name} {offer.rollout}`"
                     )
+
+    def _require_barrier(self, version: Version) -> None:
+        channels = self.state.channels.values()
+        if version not in (barrier.version for channel in channels for barrier in channel.barriers):
+            message = f"{version} is not a barrier"
+            raise RepositoryError(message, "list the barriers", command="./strake rules")
 
     def _loosenings(self, name: str) -> str:
         """Describe where the checkout asks less of a channel than is published, or return ""."""

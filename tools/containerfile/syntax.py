@@ -106,6 +106,16 @@ def _instruction(where: str, line: str, lines: Iterator[tuple[int, str]]) -> Ins
         raise ContainerfileError(
             f"{word} is not a supported instruction", f"did you mean {close[0]}?" if close else ""
         )
+    flags, text = _split_flags(name, text)
+    if not text:
+        raise ContainerfileError(f"{name} needs an argument")
+    markers = _HEREDOC_OR_QUOTED.finditer(text) if name in ("ADD", "COPY", "RUN") else ()
+    heredocs = tuple(_heredoc(marker, lines) for marker in markers if marker["name"])
+    return Instruction(where, name, tuple(flags), text, heredocs)
+
+
+def _split_flags(name: str, text: str) -> tuple[list[tuple[str, str]], str]:
+    """Return the flags at the start of an instruction's text, and the rest of the text."""
     flags = []
     while name in _FLAGS and (flag := _FLAG.match(text)):
         key, value = flag.groups("")
@@ -114,11 +124,7 @@ def _instruction(where: str, line: str, lines: Iterator[tuple[int, str]]) -> Ins
             raise ContainerfileError(f"{name} --{key} is not supported", f"use {known}")
         flags.append((key, value))
         text = text[flag.end() :]
-    if not text:
-        raise ContainerfileError(f"{name} needs an argument")
-    markers = _HEREDOC_OR_QUOTED.finditer(text) if name in ("ADD", "COPY", "RUN") else ()
-    heredocs = tuple(_heredoc(marker, lines) for marker in markers if marker["name"])
-    return Instruction(where, name, tuple(flags), text, heredocs)
+    return flags, text
 
 
 def _heredoc(marker: re.Match[str], lines: Iterator[tuple[int, str]]) -> Heredoc:

@@ -129,13 +129,7 @@ class SignedResultLog(ResultLog):
             QualifyError: a directory has no results, and is not that of a run.
             SigningError: a result does not count.
         """
-        result_files: list[Path] = []
-        for path in paths:
-            folder = path / FOLDER if (path / FOLDER).is_dir() else path
-            listed = sorted(folder.glob(f"*{SUFFIX}")) if path.is_dir() else [path]
-            if not listed and not (path / JUNIT).is_file():  # A run may have had nothing to do.
-                raise QualifyError(f"{path} has no signed results", "pass a run's directory")
-            result_files += listed
+        result_files = [file for path in paths for file in _result_files(path)]
         for path in result_files:
             if not path.is_file() or path.stat().st_size > MAX_STATEMENT_SIZE:
                 raise QualifyError(
@@ -156,3 +150,12 @@ class SignedResultLog(ResultLog):
         self.bundles[hashlib.sha256(data).hexdigest()] = data
         if self._store:
             self.publish_to(self._store)
+
+
+def _result_files(path: Path) -> list[Path]:
+    """Return the signed results in a directory, or else the path itself."""
+    folder = path / FOLDER if (path / FOLDER).is_dir() else path
+    listed = sorted(folder.glob(f"*{SUFFIX}")) if path.is_dir() else [path]
+    if not listed and not (path / JUNIT).is_file():  # A run may have had nothing to do.
+        raise QualifyError(f"{path} has no signed results", "pass a run's directory")
+    return listed

@@ -122,7 +122,8 @@ def _take_word(words: list[str]) -> str:
 def parse(argv: Sequence[str]) -> tuple[str, Flags]:
     """Return the command's name, which is empty if there is none, and its flags."""
     words = list(argv)
-    if (name := _take_word(words)) == "help":
+    name = _take_word(words)
+    if name == "help":
         name = _take_word(words)
         words = ["--help", *words]
     if name == "image":
@@ -132,15 +133,9 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
         raise Unsupported(f"`rkt {name}`", _REFUSED[name])
     if name and name not in COMMANDS:
         raise StrakeError(f"unknown command {name!r}", "list the commands", command="rkt help")
-    known = (*declared(GLOBAL), *(COMMANDS[name].flags if name else ()))
     if name == "enter":
-        # Everything after the UUID belongs to the command that runs in the app.
-        end = first_argument(words, known) + 1
-        command = words[end:]
-        if command[:1] == ["--"]:
-            command = command[1:]
-        arguments = [("", word) for word in command]  # An argument has the flag "".
-        return name, Flags([*split(words[:end], known), *arguments])
+        return name, _enter_flags(words)
+    known = (*declared(GLOBAL), *(COMMANDS[name].flags if name else ()))
     flags = Flags(list(split(words, known)))
     unexpected = [] if name == "run" else flags.all("--")
     if name and not COMMANDS[name].usage:
@@ -148,6 +143,17 @@ def parse(argv: Sequence[str]) -> tuple[str, Flags]:
     if unexpected:
         raise StrakeError(f"unexpected argument {unexpected[0]!r}", command=f"rkt help {name}")
     return name, flags
+
+
+def _enter_flags(words: list[str]) -> Flags:
+    """Parse `rkt enter`. Everything after the UUID belongs to the command that runs in the app."""
+    known = (*declared(GLOBAL), *COMMANDS["enter"].flags)
+    end = first_argument(words, known) + 1
+    command = words[end:]
+    if command[:1] == ["--"]:
+        command = command[1:]
+    arguments = [("", word) for word in command]  # An argument has the flag "".
+    return Flags([*split(words[:end], known), *arguments])
 
 
 def _run(argv: Sequence[str]) -> int:
