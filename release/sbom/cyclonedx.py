@@ -38,16 +38,8 @@ def render(bom: Bom) -> str:
     Debian distribution may therefore have that type, not the release or its kernel.
     """
     refs = {c: f"{c.role.value}/{c.name}@{c.version}" for c in bom.components}
-    named = {name: refs[component] for name, component in bom.named().items()}
-    linked = {source: refs[component] for source, component in bom.linked().items()}
     root = f"release/{bom.id}"
-    shipped = [component for component in bom.components if component.role is not Role.TOOL]
-    direct = [refs[component] for component in shipped if component.role is not Role.STATIC]
-    dependencies = [{"ref": root, "dependsOn": direct}]
-    for component in shipped:
-        needed = [named[name] for name in component.depends]
-        needed += [linked[source] for source in component.links]
-        dependencies.append({"ref": refs[component], "dependsOn": sorted(needed)})
+    dependencies = _dependencies(bom, root, refs)
     when = datetime.datetime.fromtimestamp(bom.created, datetime.UTC)
     document: dict[str, object] = {
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
@@ -81,6 +73,20 @@ def drivers(component: Any) -> dict[str, list[str]]:
         if match := _DRIVER_FILE.fullmatch(file["name"]):
             digests.setdefault(match[1], []).append(file["hashes"][0]["content"])
     return digests
+
+
+def _dependencies(bom: Bom, root: str, refs: dict[Component, str]) -> list[dict[str, object]]:
+    """Return what the release, and each component that it ships, depends on."""
+    named = {name: refs[component] for name, component in bom.named().items()}
+    linked = {source: refs[component] for source, component in bom.linked().items()}
+    shipped = [component for component in bom.components if component.role is not Role.TOOL]
+    direct = [refs[component] for component in shipped if component.role is not Role.STATIC]
+    dependencies: list[dict[str, object]] = [{"ref": root, "dependsOn": direct}]
+    for component in shipped:
+        needed = [named[name] for name in component.depends]
+        needed += [linked[source] for source in component.links]
+        dependencies.append({"ref": refs[component], "dependsOn": sorted(needed)})
+    return dependencies
 
 
 def _component(component: Component, ref: str) -> dict[str, object]:

@@ -1,4 +1,9 @@
-"""Decides what a new release means for each file in /etc, except accounts and the CA store."""
+"""Decides what a new release means for each file in /etc, except accounts and the CA store.
+
+This is a three-way merge. For each path, `old` is the *base*: the version of an earlier image from
+which the local file was derived. `new` is the new image's version, and `local` is the machine's.
+None stands for a file that does not exist.
+"""
 
 from __future__ import annotations
 
@@ -90,7 +95,8 @@ def _merge_file(
     merged = _merge_content(path, old, new, local)
     if merged is None:
         plan.bases[path] = old
-        if local != _MASK and path not in _BANNERS and not _only_comments_changed(old, new):
+        is_harmless = local == _MASK or path in _BANNERS or _only_comments_changed(old, new)
+        if not is_harmless:
             plan.conflicts.append(path)
         return
     if old is not None and (local.mode, local.uid, local.gid) == (old.mode, old.uid, old.gid):
@@ -100,6 +106,7 @@ def _merge_file(
 
 
 def _merge_content(path: str, old: EtcFile | None, new: EtcFile, local: EtcFile) -> EtcFile | None:
+    """Return the file with the changes of both sides, or None if they cannot be merged."""
     if same_content(new, old) or same_content(new, local):
         return local
     if same_content(local, old):

@@ -2,6 +2,9 @@
 
 Input: `module-sources`, with the brand's brand.toml and modules/. Debs: the DKMS packages that come
 from Debian. Outputs: a `module_bundle` with the unsigned modules.
+
+A *driver* is one `[[kernel_module]]` of brand.toml. It may have several source directories, and
+each of them may yield several modules.
 """
 
 from __future__ import annotations
@@ -46,14 +49,7 @@ def build(step: guest.Step) -> None:
         results = [built[directory] for directory in source.directories]
         origin = source.package or f"kernel-module:{driver.name}"
         folder = f"{_KERNELS.relative_to('/')}/{release}/updates/{driver.name}"
-        parts[driver.name] = [
-            *source.files,
-            *(
-                file(f"{folder}/{module.name}", signature.without(module.read_bytes()), origin)
-                for result in results
-                for module in result.modules
-            ),
-        ]
+        parts[driver.name] = [*source.files, *_unsigned_modules(results, folder, origin)]
         facts[driver.name] = {
             "origin": origin,
             "package": source.package,
@@ -62,6 +58,14 @@ def build(step: guest.Step) -> None:
             "load": source.load,
         }
     module_bundle.Bundle(parts, {"kernel": release, "drivers": facts}).write(step.out, step.epoch)
+
+
+def _unsigned_modules(results: Iterable[Built], folder: str, origin: str) -> list[Node]:
+    return [
+        file(f"{folder}/{module.name}", signature.without(module.read_bytes()), origin)
+        for result in results
+        for module in result.modules
+    ]
 
 
 def _package(driver: Driver, step: guest.Step) -> Path | None:

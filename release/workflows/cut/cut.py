@@ -6,6 +6,9 @@
 The channel's rules decide whether the release may enter. They are previewed before the build, after
 staging and after the gate's tests, so that a refusal comes as early as possible. Somebody else may
 publish meanwhile, so the binding decision is made inside the transaction that publishes.
+
+A channel's *gate* is the set of checks that a release must pass to enter it. To *qualify* a release
+is to run those checks and to store their signed results.
 """
 
 import datetime
@@ -203,11 +206,7 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
     slot_size.require_fit(request.brand, repository.store, state)
     version = _choose_version(request, state)
     # Nothing is built yet, so the rules get placeholders for the files, and no test results.
-    kinds = (
-        variant.kind(kind) for variant in request.brand.variants for kind in (Kind.SLOT, Kind.UKI)
-    )
-    placeholders = (Artifact(name=kind, sha256="0" * 64, size=0, kind=kind) for kind in kinds)
-    unbuilt = Manifest(version, tuple(placeholders))
+    unbuilt = _placeholder_manifest(request.brand, version)
     commit_only = contents.Contents(version, WorkTree(request.root).head())
     losses = _losses(request, state, commit_only)
     if state and request.guard:
@@ -216,6 +215,12 @@ def plan_cut(request: Request) -> tuple[Version, ApprovedChange]:
         )
     facts = ReleaseFacts(results=None, losses=losses)
     return version, _preview(request, state, unbuilt, facts, request.now)
+
+
+def _placeholder_manifest(brand: Brand, version: Version) -> Manifest:
+    kinds = (variant.kind(kind) for variant in brand.variants for kind in (Kind.SLOT, Kind.UKI))
+    placeholders = (Artifact(name=kind, sha256="0" * 64, size=0, kind=kind) for kind in kinds)
+    return Manifest(version, tuple(placeholders))
 
 
 def hold_check(request: Request) -> HoldCheck:

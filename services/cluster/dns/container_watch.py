@@ -97,21 +97,15 @@ class ContainerWatch:
                     self._wakeup.clear()
                     watcher.watch(self._paths())
                     present = self._list()
-                    for key in {*self.running, *self._inspected, *self._retries} - present.keys():
-                        self._forget(key)
-                        self._inspected.discard(key)
+                    self._forget_all_but(present)
                     has_health_changed = self._read_health()
                     if has_health_changed or before != self.running:
                         before = dict(self.running)
                         self._save()
                         self._changed()
                     self._follow_docker(wanted=bool(self._without_health_file()))
-                    if await self._inspect_due(present):
-                        continue
-                    due = min((when for when, _ in self._retries.values()), default=None)
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout_at(due):
-                            await self._wakeup.wait()
+                    if not await self._inspect_due(present):
+                        await self._wait_for_wakeup_or_retry()
         finally:
             self._follow_docker(wanted=False)
             self._inspected.clear()
@@ -120,6 +114,17 @@ class ContainerWatch:
                 os.close(descriptor)
             self._process_fds.clear()
             await self._tasks.cancel()
+
+    def _forget_all_but(self, present: Mapping[str, Engine]) -> None:
+        for key in {*self.running, *self._inspected, *self._retries} - present.keys():
+            self._forget(key)
+            self._inspected.discard(key)
+
+    async def _wait_for_wakeup_or_retry(self) -> None:
+        due = min((when for when, _ in self._retries.values()), default=None)
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(due):
+                await self._wakeup.wait()
 
     def _runtimes(self) -> Iterator[tuple[Engine, Path]]:
         yield Engine("podman"), self._run / "crun"

@@ -1,4 +1,8 @@
-"""A build from start to end: fetch, prepare, build, test, tag."""
+"""A build from start to end: fetch, prepare, build, test, tag.
+
+The source either has a Containerfile, or is built on a *builder* image with s2i (source-to-image)
+scripts such as `assemble` and `run`. For a builder, a Containerfile is generated.
+"""
 
 from __future__ import annotations
 
@@ -108,6 +112,12 @@ def _built(
             uses_cache=plan.uses_cache,
             target=spec.target,
         )
+    return _built_by_podman(spec, plan, steps, work, labels)
+
+
+def _built_by_podman(
+    spec: Spec, plan: _Plan, steps: Steps, work: Path, labels: Mapping[str, str]
+) -> AbstractContextManager[str]:
     options = [f"--label={name}={text}" for name, text in labels.items()]
     options += [f"--build-arg={name}={value}" for name, value in plan.arguments.items()]
     options += [f"--target={spec.target}"] if spec.target else []
@@ -143,13 +153,17 @@ def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
         raise Invalid(
             "the source has no Containerfile or Dockerfile", "add one, or name a builder image"
         )
-    # `find` raises if an ignore file is a symbolic link out of the source. podman would follow it.
-    for name in (containerfile.name, str(containerfile.relative_to(code.resolve())), ""):
-        for suffix in (".containerignore", ".dockerignore"):
-            source.find(code, name + suffix)
+    _check_ignore_files(code, containerfile)
     return _Plan(
         containerfile, code, spec.environment, own_scripts.get("test"), uses_cache=not spec.clean
     )
+
+
+def _check_ignore_files(code: Path, containerfile: Path) -> None:
+    """Raise if an ignore file is a symbolic link out of the source. podman would follow it."""
+    for name in (containerfile.name, str(containerfile.relative_to(code.resolve())), ""):
+        for suffix in (".containerignore", ".dockerignore"):
+            source.find(code, name + suffix)
 
 
 def _scripts(
@@ -183,10 +197,7 @@ def _plan_s2i(
             f"warning: of the Procfile, only web runs, and not {', '.join(names)}; for those, see"
             " --release and -- COMMAND in `gear install --help`"
         )
-    for name, script in scripts.items():
-        if isinstance(script, bytes) and name != "test":
-            (context / "scripts").mkdir(exist_ok=True)
-            s2i.write_script(context / "scripts" / name, script)
+    _write_scripts(context / "scripts", scripts)
     for directory in context.iterdir():
         directory.chmod(0o755)
     if "assemble" not in scripts:
@@ -201,6 +212,14 @@ def _plan_s2i(
     return _Plan(
         file, context, arguments, test, uses_cache=False, labels=labels, builder_id=builder.id
     )
+
+
+def _write_scripts(directory: Path, scripts: Mapping[str, s2i.Script]) -> None:
+    """Write the scripts that are given as content, not as a path in the builder, except `test`."""
+    for name, script in scripts.items():
+        if isinstance(script, bytes) and name != "test":
+            directory.mkdir(exist_ok=True)
+            s2i.write_script(directory / name, script)
 
 
 def _save_artifacts(

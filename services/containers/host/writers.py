@@ -19,7 +19,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import cache
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from services.containers.host import paths
 from services.containers.host.mounts import KernelMount, of_process
@@ -175,26 +175,32 @@ def _started_at_boot(directories: Collection[str]) -> Iterator[Writer]:
     Those are the containers with the restart policy `always`. `docker compose stop` leaves them
     behind, for example.
     """
+    for name, image, mounts in (*_stopped_in_podman(), *_stopped_in_docker()):
+        for mount in mounts:
+            if mount["RW"] and mount["Source"]:
+                # `overlapping` fills in the directory, which is empty here.
+                writer = Writer("", name, image, is_running=False, path=mount["Destination"])
+                yield from overlapping(directories, os.path.realpath(mount["Source"]), writer)
+
+
+def _stopped_in_podman() -> Iterator[tuple[str, str, Any]]:
+    """Yield the name, image and mounts of podman's stopped containers that always restart."""
     ids = podman.run("ps", "--quiet", "--all", "--filter=restart-policy=always").text.split()
     shown = podman.run("container", "inspect", *ids, check=False).stdout if ids else b""
-    stopped = [
-        (container["Name"], container["ImageName"], container["Mounts"])
-        for container in json.loads(shown or "[]")
-        if not container["State"]["Running"]
-    ]
+    for container in json.loads(shown or "[]"):
+        if not container["State"]["Running"]:
+            yield container["Name"], container["ImageName"], container["Mounts"]
+
+
+def _stopped_in_docker() -> Iterator[tuple[str, str, Any]]:
+    """Yield the name, image and mounts of Docker's stopped containers that always restart."""
     for folder in paths.real(paths.DOCKER).glob("containers/*"):
         with suppress(OSError, ValueError, LookupError):
             config = json.loads((folder / "config.v2.json").read_bytes())
             policy = json.loads((folder / "hostconfig.json").read_bytes())["RestartPolicy"]["Name"]
             if policy == "always" and not config["State"]["Running"]:
                 name = f"Docker's {config['Name'].lstrip('/')}"
-                stopped.append((name, config["Config"]["Image"], config["MountPoints"].values()))
-    for name, image, mounts in stopped:
-        for mount in mounts:
-            if mount["RW"] and mount["Source"]:
-                # `overlapping` fills in the directory, which is empty here.
-                writer = Writer("", name, image, is_running=False, path=mount["Destination"])
-                yield from overlapping(directories, os.path.realpath(mount["Source"]), writer)
+                yield name, config["Config"]["Image"], config["MountPoints"].values()
 
 
 def _overlap(one: PurePosixPath, other: PurePosixPath) -> bool:

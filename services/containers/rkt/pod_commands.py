@@ -1,4 +1,7 @@
-"""`rkt list`, `status`, `enter`, `stop`, `rm` and `gc`."""
+"""`rkt list`, `status`, `enter`, `stop`, `rm` and `gc`.
+
+A pod is a group of containers, its *apps*. It is *locked* while it is being prepared or runs.
+"""
 
 from __future__ import annotations
 
@@ -140,7 +143,11 @@ def status(flags: Flags, settings: Settings) -> None:
     pod = pods.find(settings.data, pod.uuid)
     if style:
         print(formats.as_json(_as_json(pod), style))
-        return
+    else:
+        _print_status(pod)
+
+
+def _print_status(pod: Pod) -> None:
     state = pod.state()
     print(f"state={state}\ncreated={formats.timestamp(pod.created)}")
     if pod.started:
@@ -216,6 +223,20 @@ def remove(flags: Flags, settings: Settings) -> int:
     return _for_each(flags, settings, remove_one)
 
 
+def _mark_as_garbage(pod: Pod) -> None:
+    if pod.time_of("garbage") is None:
+        print(f'gc: moving pod "{pod.uuid}" to garbage', file=sys.stderr)
+        (pod.directory / "garbage").touch()
+
+
+def _remove_after_grace(pod: Pod, grace_s: float) -> None:
+    if pod.started and grace_s > 0 and time.time() - (pod.time_of("garbage") or 0) < grace_s:
+        print(f'gc: pod "{pod.uuid}" not removed: still within grace period', file=sys.stderr)
+        return
+    print(f'Garbage collecting pod "{pod.uuid}"')
+    pod.remove()
+
+
 def collect_garbage(flags: Flags, settings: Settings) -> int:
     grace_s = duration("grace-period", flags.last("grace-period", "30m"))
     duration("expire-prepared", flags.last("expire-prepared", "24h"))  # Checked, then ignored.
@@ -225,22 +246,9 @@ def collect_garbage(flags: Flags, settings: Settings) -> int:
             continue
         pod.finish()
         try:
-            if pod.time_of("garbage") is None:
-                print(f'gc: moving pod "{pod.uuid}" to garbage', file=sys.stderr)
-                (pod.directory / "garbage").touch()
-            if flags.switch("mark-only"):
-                continue
-            if (
-                pod.started
-                and grace_s > 0
-                and time.time() - (pod.time_of("garbage") or 0) < grace_s
-            ):
-                print(
-                    f'gc: pod "{pod.uuid}" not removed: still within grace period', file=sys.stderr
-                )
-                continue
-            print(f'Garbage collecting pod "{pod.uuid}"')
-            pod.remove()
+            _mark_as_garbage(pod)
+            if not flags.switch("mark-only"):
+                _remove_after_grace(pod, grace_s)
         except FileNotFoundError:
             continue  # Another command has removed the pod.
         except StrakeError as error:

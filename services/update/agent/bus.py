@@ -154,13 +154,17 @@ class Service:
         elif shutting_down:
             self._send_error(message, SHUTTING_DOWN, "the service is shutting down: retry")
         elif method.reply_immediately:
-            is_new = method not in list(self._pending.values())
-            if is_new and method.before_reply is not None:
-                method.before_reply()
-            self._send(new_method_return(message))
-            if is_new:
-                self._start(message, method)
+            self._reply_and_start(message, method)
         else:
+            self._start(message, method)
+
+    def _reply_and_start(self, message: Message, method: Method) -> None:
+        """Reply at once, and then start the method, unless a call of it is still pending."""
+        is_new = method not in list(self._pending.values())
+        if is_new and method.before_reply is not None:
+            method.before_reply()
+        self._send(new_method_return(message))
+        if is_new:
             self._start(message, method)
 
     def _method(self, interface: str, member: str) -> Method | None:

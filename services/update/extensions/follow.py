@@ -1,4 +1,9 @@
-"""The update agent's part: an update carries the extensions along, or does not happen."""
+"""The update agent's part: an update carries the extensions along, or does not happen.
+
+Each release publishes its own *build* of an extension, and the store keeps the builds by release.
+A published image that the owner has copied in by hand is *adopted*: the machine then keeps it up to
+date. The *managed* extensions are the enabled and the copied ones.
+"""
 
 from __future__ import annotations
 
@@ -78,25 +83,30 @@ class ExtensionUpdate:
 
         An adopted build of the running release is replaced by the published one for the next boot.
         """
-        store = self._store
-        running = self._extensions.running
         with _logged("old extensions were not deleted"):
-            store.retain_versions((running, other))
+            self._store.retain_versions((self._extensions.running, other))
         for name in sorted(self._extensions.managed):
-            wanted = []
-            if not store.has(running, name, "sha256"):  # only a downloaded build has this file
-                wanted.append(running)
-            if other is not None and not store.has(other, name):
-                wanted.append(other)
-            for version in wanted:
-                if store.has(version, name, "absent"):  # the release does not publish it
-                    continue
-                with _logged(f"the extension {name} of {version} was not downloaded"):
-                    if name in self._fetcher.published(version):
-                        self._fetcher.fetch(version, name)
+            for version in self._releases_lacking(name, other):
+                self._try_to_download(version, name)
         if other is not None:
             with _logged(f"the extensions of {other} were not linked"):
                 self.hand_over(other)
+
+    def _releases_lacking(self, name: str, other: Version | None) -> list[Version]:
+        running = self._extensions.running
+        lacking = []
+        if not self._store.has(running, name, "sha256"):  # only a downloaded build has this file
+            lacking.append(running)
+        if other is not None and not self._store.has(other, name):
+            lacking.append(other)
+        return lacking
+
+    def _try_to_download(self, version: Version, name: str) -> None:
+        if self._store.has(version, name, "absent"):  # the release does not publish it
+            return
+        with _logged(f"the extension {name} of {version} was not downloaded"):
+            if name in self._fetcher.published(version):
+                self._fetcher.fetch(version, name)
 
     def _to_download(self, version: Version) -> list[str]:
         store = self._store

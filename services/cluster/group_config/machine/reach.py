@@ -4,6 +4,7 @@ A config may add a firewall. A test from the machine to itself would not notice 
 firewall usually spares the loopback interface and established connections. So a member has other
 machines connect to its ports. And the container network is tested from inside running containers.
 
+A *member* is a machine that runs etcd, and a *worker* is any other machine of the cluster.
 `host.identity` has the machine's certificates, and is None in an *open* cluster, which has no TLS.
 """
 
@@ -64,6 +65,12 @@ async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: b
         return {"api": "" if any(reached) else f"it cannot reach port {API_PORT} of any member"}
     if not (is_member or identity):
         return {}
+    return await _own_ports(host, others)
+
+
+async def _own_ports(host: FeatureHost, others: Sequence[FleetMachine]) -> Results:
+    """Have other members and workers connect to the ports that this member serves to them."""
+    identity = host.identity
     members = {urlsplit(url).hostname for url in host.etcd.servers}
     served = (CLIENT_PORT, API_PORT) if identity else (CLIENT_PORT,)
     address = (identity.address if identity else "") or host.machine().address
