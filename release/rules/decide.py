@@ -10,6 +10,10 @@ It takes the published state and a request, and returns the new state:
    allows.
 5. It is refused if it strands machines. A pause, and a withdrawal with `--allow-stranding`, only
    get a warning.
+
+A *barrier* is a release that machines must install on their way to a later one. A *blocker* speaks
+against a release, as a failed check does. A *loss* is something that the channel's machines have
+and the release lacks. *Stranded* machines cannot reach the release that is meant for them.
 """
 
 import datetime

@@ -64,10 +64,14 @@ def load(brand: str, flavor: str = flavors.LEAN) -> Inventory:
     if extensions:
         scan.add_extensions(inventory, extensions)
     if flavor == flavors.LEAN:  # The metal flavor has Debian's kernel.
-        for fragments in (repo_root() / "os/kernel/fragments", directory / "kernel.d"):
-            for fragment in sorted(fragments.glob("*.config")):
-                scan.add_kernel_features(inventory, textfile.read(fragment))
+        _add_kernel_fragments(inventory, repo_root() / "os/kernel/fragments")
+        _add_kernel_fragments(inventory, directory / "kernel.d")
     return inventory
+
+
+def _add_kernel_fragments(inventory: Inventory, directory: Path) -> None:
+    for fragment in sorted(directory.glob("*.config")):
+        scan.add_kernel_features(inventory, textfile.read(fragment))
 
 
 def _leave_out(inventory: Inventory, brand: Brand) -> None:

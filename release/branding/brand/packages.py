@@ -66,6 +66,13 @@ def lock_packages(
     replaced = {package for resolved in by_architecture.values() for package in resolved.replaced}
     for line in record_installation(root, store, brand, new_locks, replaced):
         note(line)
+    _write_locks(brand, new_locks)
+    modules.update_extensions(brand)
+    return new_locks.get(NATIVE, _EMPTY_LOCK)
+
+
+def _write_locks(brand: Brand, new_locks: Mapping[str, Lock]) -> None:
+    """Write the lock of each architecture in `new_locks`, and delete those of the others."""
     for name in locks.ARCHITECTURES:
         path = lock_path(brand, name)
         if name in new_locks:
@@ -73,8 +80,6 @@ def lock_packages(
             files.write(path, locks.dump(new_locks[name]).encode())
         else:
             path.unlink(missing_ok=True)
-    modules.update_extensions(brand)
-    return new_locks.get(NATIVE, _EMPTY_LOCK)
 
 
 def record_installation(

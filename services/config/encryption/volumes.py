@@ -1,4 +1,8 @@
-"""Creates and opens the LUKS2 volumes of additional disks, and lists them in /etc/crypttab."""
+"""Creates and opens the LUKS2 volumes of additional disks, and lists them in /etc/crypttab.
+
+A *bound* volume is unlocked at boot by the TPM or by Tang, a key server on the network. Any other
+is unlocked by a key file in /etc/luks.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +56,8 @@ def ensure(volume: Luks, found: Volume | None, root: Path) -> None:
     Raises:
         ConfigError: that failed. An existing volume is unchanged, unless it was to be wiped.
     """
-    if (reason := obstacle(volume, found)) or found is None:
+    reason = obstacle(volume, found)
+    if reason or found is None:
         raise ConfigError(reason)
     if _needs_format(volume, found):
         _create(volume, root)

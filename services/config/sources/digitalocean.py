@@ -58,22 +58,19 @@ def _links(document: object) -> Iterator[Link]:
     """Yield the static configuration of each interface. Only public ones get a default route."""
     for kind in ("public", "private"):
         for index, interface in enumerate(get_list(document, "interfaces", kind)):
-            ipv4, ipv6, anchor = (
-                lookup(interface, name) for name in ("ipv4", "ipv6", "anchor_ipv4")
-            )
-            configured = [item for item in (ipv4, ipv6, anchor) if item]
+            ipv4 = lookup(interface, "ipv4")
+            ipv6 = lookup(interface, "ipv6")
+            anchor = lookup(interface, "anchor_ipv4")
             routed = (ipv4, ipv6) if kind == "public" else ()
             gateways = [get_str(item, "gateway") for item in routed if item]
             yield Link(
                 name=f"{kind}{index}",
                 mac=mac_address(get_str(interface, "mac")),
-                addresses=tuple(
-                    address(
-                        get_str(item, "ip_address"),
-                        get_str(item, "netmask") or get_str(item, "cidr"),
-                    )
-                    for item in configured
-                ),
+                addresses=tuple(_address(item) for item in (ipv4, ipv6, anchor) if item),
                 routes=tuple(route("default", gateway) for gateway in gateways if gateway),
                 nameservers=tuple(map(plain_address, get_strings(document, "dns", "nameservers"))),
             )
+
+
+def _address(item: object) -> str:
+    return address(get_str(item, "ip_address"), get_str(item, "netmask") or get_str(item, "cidr"))

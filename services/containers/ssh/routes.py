@@ -59,12 +59,9 @@ def remove_keys(request: Request) -> Response:
             present |= {grant.key.fingerprint for grant in grants}
             wanted[target] = [grant for grant in grants if grant.key.fingerprint not in unwanted]
         # A mistyped fingerprint must not look like a key that was removed.
-        if unknown := [
-            fingerprint
-            for fingerprint in fields.get("Fingerprints", ())
-            if str(fingerprint) not in present
-        ]:
-            raise NotFound(f"there is no key {unknown[0]}", "list them", command="gear list-keys")
+        for named in fields.get("Fingerprints", ()):
+            if str(named) not in present:
+                raise NotFound(f"there is no key {named}", "list them", command="gear list-keys")
         for fingerprint in sorted(set(unwanted) - present):
             request.progress(f"The key {fingerprint} had no access")
         with uninterrupted():
@@ -145,23 +142,27 @@ def _permissions(fields: Mapping[str, Any]) -> dict[Target, bool]:
         name = known_fields(entry, "a container", Id=str).get("Id", "")
         write_by_target[Target(CONTAINER, name)] = False
     for entry in fields.get("Permissions", ()):
-        # Type is read first, because it decides whether With is an object or a container's name.
-        items = entry.items() if isinstance(entry, dict) else ()
-        kinds = [value for key, value in items if key.lower() == "type"]
-        if kinds == [REPOSITORY]:
-            subject = known_fields(entry, "a permission", Type=str, With=dict).get("With")
-            details = known_fields(subject, "With", Id=str, Write=bool)
-            write_by_target[Target(REPOSITORY, details.get("Id", ""))] = details.get("Write", False)
-        elif kinds in ([], [""], [CONTAINER]):
-            name = known_fields(entry, "a permission", Type=str, With=str).get("With", "")
-            write_by_target[Target(CONTAINER, name)] = False
-        else:
-            raise Invalid(f"the Type of a permission must be {CONTAINER} or {REPOSITORY}")
+        target, write = _permission(entry)
+        write_by_target[target] = write
     if not write_by_target:
         raise Invalid("the request has no Permissions")
     for target in write_by_target:
         check_name(target.name, f"{target.kind} name")
     return write_by_target
+
+
+def _permission(entry: Any) -> tuple[Target, bool]:
+    # Type is read first, because it decides whether With is an object or a container's name.
+    items = entry.items() if isinstance(entry, dict) else ()
+    kinds = [value for key, value in items if key.lower() == "type"]
+    if kinds == [REPOSITORY]:
+        subject = known_fields(entry, "a permission", Type=str, With=dict).get("With")
+        details = known_fields(subject, "With", Id=str, Write=bool)
+        return Target(REPOSITORY, details.get("Id", "")), details.get("Write", False)
+    if kinds in ([], [""], [CONTAINER]):
+        name = known_fields(entry, "a permission", Type=str, With=str).get("With", "")
+        return Target(CONTAINER, name), False
+    raise Invalid(f"the Type of a permission must be {CONTAINER} or {REPOSITORY}")
 
 
 def _document(by_target: Mapping[Target, Sequence[Grant]]) -> dict[str, Any]:

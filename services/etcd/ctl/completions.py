@@ -128,17 +128,21 @@ def fish(program: str, tree: Mapping[str, Words]) -> str:
         is_v2 = path.split()[:1] == ["v2"]
         api_test = f'test "$ETCDCTL_API" {"=" if is_v2 else "!="} 2'
         command_words = path.removeprefix("v2").split()
-        conditions = [f"__fish_seen_subcommand_from {word}" for word in command_words]
-        if not command_words:
-            conditions = ["__fish_use_subcommand"]
         for word, summary in words:
-            if word.startswith("--") and len(command_words) == 2:
-                needed = " ; and ".join(conditions)
-            else:
-                needed = conditions[-1]
+            needed = _fish_condition(command_words, word)
             condition = f"{api_test} ; and {needed}" if "v2" in tree else needed
             lines.append(_fish_line(program, condition, word, summary))
     return "\n".join(lines) + "\n"
+
+
+def _fish_condition(command_words: list[str], candidate: str) -> str:
+    """Return the test for what must have been typed before `candidate` is offered."""
+    if not command_words:
+        return "__fish_use_subcommand"
+    seen = [f"__fish_seen_subcommand_from {word}" for word in command_words]
+    if candidate.startswith("--") and len(command_words) == 2:
+        return " ; and ".join(seen)
+    return seen[-1]
 
 
 def _fish_line(program: str, condition: str, word: str, summary: str) -> str:

@@ -83,13 +83,20 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         will_retry = newest.wait and newest.wait.reason is Reason.FAILED and newest.wait.until
         if will_retry or _may_have(state, machine, wanted, newest):
             return newest
+    return _decide_fallback(state, machine, report, now) or newest
+
+
+def _decide_fallback(
+    state: GroupState, machine: MachineRecord, report: Report, now: float
+) -> Decision | None:
+    """Return the decision for the best of the `fallbacks` that the machine may have, if any."""
     for version in fallbacks(state, machine.version):
         if is_newer(version, machine.version) and not _goes_on(state, machine, version):
             continue
         decision = _decide_version(state, machine, report, version, now)
         if _may_have(state, machine, version, decision):
             return decision
-    return newest
+    return None
 
 
 def _goes_on(state: GroupState, machine: MachineRecord, version: str) -> bool:
