@@ -2,7 +2,7 @@
 
 A barrier is a release that a machine must reach before it installs a later one. Machines install a
 barrier whatever its own percentage is. So a release that needs a barrier can be offered only while
-that barrier goes to all machines.
+that barrier goes to all machines. A *lifted* barrier is one that was removed from a channel.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,8 @@
-"""Rebuilds the CA store from the release's CAs and the administrator's."""
+"""Rebuilds the CA store from the release's CAs and the administrator's.
+
+The *selection* is the file that lists which of the release's CAs are trusted. The *store* is the
+directory with the symlinks to the trusted CAs, and the *bundle* has them all in one file.
+"""
 
 from __future__ import annotations
 
@@ -130,21 +134,23 @@ def _select(
     default = image[SELECTION]
     path = machine.resolve(SELECTION)
     local = machine.read(path)
-    # As on CoreOS, deleting or masking a CA's symlink distrusts it. If most are gone, that is
-    # damage. A CA is in the bundle only after its symlink was made, so a power cut deletes none.
-    links = {name: store.get(ca_store.link_name(name)) for name in selection.names(default.text)}
-    masked = {name for name, link in links.items() if link and link.text in ("", "/dev/null")}
-    missing = {name for name, link in links.items() if link is None}
-    deleted = {name for name in missing if f"{SHIPPED}/{name}" in bundled}
-    if 2 * len(deleted) >= len(links):
-        deleted = set()
+    unlinked = _unlinked(default, store, bundled)
     text = (local or default).text
-    chosen = selection.update(
-        text, base.get(SELECTION, default).text, default.text, masked | deleted
-    )
+    chosen = selection.update(text, base.get(SELECTION, default).text, default.text, unlinked)
     if local is None or (local.kind is Kind.FILE and chosen.text != text):
         machine.put(path, replace(local or default, content=encode(chosen.text)))
     return chosen
+
+
+def _unlinked(default: EtcFile, store: Mapping[str, EtcFile], bundled: Collection[str]) -> set[str]:
+    """Return the CAs whose symlink was deleted or masked. As on CoreOS, that distrusts them."""
+    links = {name: store.get(ca_store.link_name(name)) for name in selection.names(default.text)}
+    masked = {name for name, link in links.items() if link and link.text in ("", "/dev/null")}
+    missing = {name for name, link in links.items() if link is None}
+    # A CA is in the bundle only after its symlink was made, so a power cut deletes none.
+    deleted = {name for name in missing if f"{SHIPPED}/{name}" in bundled}
+    is_damage = 2 * len(deleted) >= len(links)
+    return masked if is_damage else masked | deleted
 
 
 def _read_store(machine: LocalFiles) -> dict[str, EtcFile]:
@@ -260,13 +266,17 @@ def _write_bundle(machine: LocalFiles, sources: Iterable[Source], report: CaStor
 
 
 def _queue_for_hooks(machine: LocalFiles, report: CaStoreReport) -> None:
-    if any(machine.path(_HOOKS).glob("*")):
-        with machine.path(_FOR_HOOKS).open("ab") as queue:
-            for sign, paths in (("+", report.added), ("-", report.removed)):
-                unique_paths = dict.fromkeys(path for path in paths if path)
-                for path in unique_paths:
-                    link = path if path.startswith(STORE) else f"{STORE}/{ca_store.link_name(path)}"
-                    queue.write(encode(f"{sign}{link}\n"))
+    if not any(machine.path(_HOOKS).glob("*")):
+        return
+    with machine.path(_FOR_HOOKS).open("ab") as queue:
+        queue.writelines(_hook_lines("+", report.added))
+        queue.writelines(_hook_lines("-", report.removed))
+
+
+def _hook_lines(sign: str, paths: Iterable[str]) -> Iterator[bytes]:
+    for path in dict.fromkeys(filter(None, paths)):
+        link = path if path.startswith(STORE) else f"{STORE}/{ca_store.link_name(path)}"
+        yield encode(f"{sign}{link}\n")
 
 
 def _content(machine: LocalFiles, path: str) -> bytes:

@@ -70,11 +70,8 @@ def corrected_notes(
         start = _commit_of(guard, state, name, since) if since else ""
         end = _commit_of(guard, state, name, version)
         needed = {end, start} if since else {end}
-        if not all(commit and checkout.find(commit) for commit in needed):
-            return recorded
-        later_commits = checkout.built.changes(f"{end}..HEAD")
-        changed_paths = (path for commit in later_commits for path in commit.paths)
-        if not any(f"/{written_notes.DIRECTORY}/" in path for path in changed_paths):
+        has_history = all(commit and checkout.find(commit) for commit in needed)
+        if not (has_history and _were_notes_edited_after(guard, end)):
             return recorded
         written_notes.require_publishable(brand.directory)
         text = notes.written_text(checkout.built, brand, start, end, (since, version))
@@ -90,6 +87,12 @@ def corrected_notes(
         guard.log(f"the notes of {version} stay as they are: {error.message}")
         return recorded
     return replace(recorded, text=text)
+
+
+def _were_notes_edited_after(guard: Guard, commit: str) -> bool:
+    later_commits = guard.checkout.built.changes(f"{commit}..HEAD")
+    changed_paths = (path for later in later_commits for path in later.paths)
+    return any(f"/{written_notes.DIRECTORY}/" in path for path in changed_paths)
 
 
 def _commit_of(guard: Guard, state: State, name: str, version: Version) -> str:

@@ -67,9 +67,7 @@ def journal(client: Client, flags: Arguments) -> int:
             f"Unit {name} is on {len(machines)} machines, and only one can be followed.",
             command=f"fleetctl journal --follow --machine {machines[0][:8]} {name}",
         )
-    argv = ["sudo"] if flags.sudo else []
-    argv += ["journalctl", "--unit", name, "--no-pager", "-n", str(flags.lines)]
-    argv += ["--output", flags.output, *(["-f"] if flags.follow else [])]
+    argv = _journalctl_command(flags, name)
     worst_status = 0
     for machine_id in machines:
         if len(machines) > 1:
@@ -78,6 +76,13 @@ def journal(client: Client, flags: Arguments) -> int:
         via_api = partial(_journal_via_api, client, flags, name, machine_id)
         worst_status = max(worst_status, _on_machine(client, flags, machine_id, argv, via_api))
     return worst_status
+
+
+def _journalctl_command(flags: Arguments, name: str) -> list[str]:
+    argv = ["sudo"] if flags.sudo else []
+    argv += ["journalctl", "--unit", name, "--no-pager", "-n", str(flags.lines)]
+    argv += ["--output", flags.output, *(["-f"] if flags.follow else [])]
+    return argv
 
 
 def _print_cause(client: Client, name: str, machine_id: str) -> None:
@@ -278,6 +283,10 @@ def _forward(path: str, incoming: int = 0, outgoing: int = 1) -> None:
                 data = sock.recv(1 << 16)
                 if not data:
                     return
-                while data:
-                    written = os.write(outgoing, data)
-                    data = data[written:]
+                _write_all(outgoing, data)
+
+
+def _write_all(descriptor: int, data: bytes) -> None:
+    while data:
+        written = os.write(descriptor, data)
+        data = data[written:]

@@ -47,14 +47,18 @@ def exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.AppR
     answer = next((app for app in apps if omaha.normalize_id(app.app_id) == omaha.OS_APP_ID), None)
     if answer is None:
         raise UpdateServerError(f"{server} said nothing about the OS", _WAITS)
+    _require_accepted(answer, server)
+    if request.apps[0].update_check and answer.update_check is None:
+        raise UpdateServerError(f"{server} did not answer the update check", _WAITS)
+    return answer
+
+
+def _require_accepted(answer: omaha.AppResponse, server: str) -> None:
     check = answer.update_check or omaha.UpdateCheck()
     problem = check.error if answer.status == omaha.AppStatus.OK else answer.status
     if problem:
         detail = f": {check.reason.text}" if check.reason else ""
         raise UpdateServerError(f"{server} answered {problem}{detail}", _WAITS)
-    if request.apps[0].update_check and answer.update_check is None:
-        raise UpdateServerError(f"{server} did not answer the update check", _WAITS)
-    return answer
 
 
 def _post(settings: Settings, url: str, body: bytes) -> bytes:

@@ -3,6 +3,9 @@
 An array starts with one member, around the data that the partition STATE has. The partition's new
 label then commits the change. A release that cannot start the array finds no STATE under that
 label, so it cannot write to one member alone.
+
+Disks go by their kernel names, such as `sda`. An array's *width* is the number of disks that it
+should have.
 """
 
 from __future__ import annotations

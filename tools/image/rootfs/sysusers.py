@@ -255,23 +255,13 @@ def _add_group(accounts: Accounts, line: _Line, gid: int) -> None:
 
 
 def _add_user(accounts: Accounts, line: _Line, ids: Mapping[str, int]) -> None:
-    """Add a user. Unless the line names a primary group, that is the group with the user's name.
-
-    If there is no group with the user's name yet, it is created with the UID as its GID.
-    """
+    """Add a user. Unless the line names a primary group, that is the group with the user's name."""
     id_field, colon, group = line.id.partition(":")
     uid = _resolve_id(line, "" if id_field == "-" else id_field, ids)
     holder = next((user.name for user in accounts.users.values() if user.uid == uid), None)
     if holder is not None:
         raise DataError(f"{line.where}: UID {uid} of {line.name} is already used by {holder}")
-    if colon:
-        gid = int(group) if group.isdigit() else accounts.groups.get(group, -1)
-        if gid < 0:
-            raise DataError(f"{line.where}: group {group} of user {line.name} does not exist")
-    else:
-        if line.name not in accounts.groups:
-            _add_group(accounts, line, uid)
-        gid = accounts.groups[line.name]
+    gid = _named_gid(accounts, line, group) if colon else _own_gid(accounts, line, uid)
     accounts.users[line.name] = User(
         line.name,
         uid,
@@ -281,6 +271,20 @@ def _add_user(accounts: Accounts, line: _Line, ids: Mapping[str, int]) -> None:
         line.shell or ("/bin/sh" if uid == 0 else NOLOGIN),
         expired=line.kind == "u!",
     )
+
+
+def _named_gid(accounts: Accounts, line: _Line, group: str) -> int:
+    gid = int(group) if group.isdigit() else accounts.groups.get(group, -1)
+    if gid < 0:
+        raise DataError(f"{line.where}: group {group} of user {line.name} does not exist")
+    return gid
+
+
+def _own_gid(accounts: Accounts, line: _Line, uid: int) -> int:
+    """Return the GID of the group with the user's name. Create it with `uid` if it is missing."""
+    if line.name not in accounts.groups:
+        _add_group(accounts, line, uid)
+    return accounts.groups[line.name]
 
 
 def _add_member(accounts: Accounts, line: _Line) -> None:
