@@ -97,7 +97,6 @@ def journal_lines(entries: Iterable[str]) -> Iterator[str]:
 def _message(entry: Mapping[str, object]) -> str:
     """Return what the bundle may have of a journal entry, which can be nothing."""
     message = entry.get("MESSAGE")
-    unit = str(entry.get("_SYSTEMD_UNIT"))
     if not isinstance(message, str):
         return ""
     if entry.get("_TRANSPORT") == "kernel":
@@ -105,11 +104,20 @@ def _message(entry: Mapping[str, object]) -> str:
         is_systemd = re.search("systemd|generator|^\\(", str(entry.get("SYSLOG_IDENTIFIER")))
         return secrets.without_quotations(message) if is_systemd else message
     if entry.get("_PID") == "1":
-        is_about_line = re.match(r"/[^\s:]+:\d+: ", message)  # It begins with PATH:LINE.
-        # A transient unit's description is its command line.
-        if "UNIT" in entry and not message.startswith(f"{entry['UNIT']}: ") and not is_about_line:
-            return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
-        return secrets.without_quotations(message)
+        return _manager_message(entry, message)
+    return _service_message(entry, message)
+
+
+def _manager_message(entry: Mapping[str, object], message: str) -> str:
+    is_about_line = re.match(r"/[^\s:]+:\d+: ", message)  # It begins with PATH:LINE.
+    # A transient unit's description is its command line.
+    if "UNIT" in entry and not message.startswith(f"{entry['UNIT']}: ") and not is_about_line:
+        return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
+    return secrets.without_quotations(message)
+
+
+def _service_message(entry: Mapping[str, object], message: str) -> str:
+    unit = str(entry.get("_SYSTEMD_UNIT"))
     if not _LOGGING_UNITS.fullmatch(unit):
         return ""
     program = entry.get("SYSLOG_IDENTIFIER")

@@ -26,11 +26,8 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     options = _parser().parse_args(arguments)
     own_notices = installed(root)
     licences = [] if options.list and not options.names else list(_common_licences(root))
-    chosen = (
-        _named([*own_notices, *licences], options.names)
-        if options.names
-        else [*own_notices, *licences]
-    )
+    available = [*own_notices, *licences]
+    chosen = _named(available, options.names) if options.names else available
     if options.json:
         rows = [dataclasses.asdict(notice) for notice in chosen]
         if options.list:

@@ -47,21 +47,21 @@ def units(coreos: Record, report: Report) -> Iterator[Unit]:
     """Yield the services' drop-ins, and the unit commands that turn off reboots or updates."""
     for section, known in _DROP_INS.items():
         if values := _variables(coreos.record(section), known, report):
-            lines = "".join(
-                f"EnvironmentFile={_FLEET_SECRETS}\n"
-                if name == _FLEET_PASSWORD
-                else f'Environment="{name}={_quoted(value)}"\n'
-                for name, value in values
-            )
+            lines = "".join(_environment_line(name, value) for name, value in values)
             drop_in = DropIn("20-cloudinit.conf", f"[Service]\n{lines}")
             yield Unit(SERVICES[section], drop_ins=(drop_in,), runtime=True)
     if coreos.record("update").text("reboot_strategy") == "off":
         yield Unit(LOCKSMITH, masked=True, runtime=True, command="stop")
-    if any(
-        unit.text("command") == "stop" for unit in _units_named(coreos, "update-engine.service")
-    ):
+    update_engines = _units_named(coreos, "update-engine.service")
+    if any(unit.text("command") == "stop" for unit in update_engines):
         yield Unit(LOCKSMITH, command="stop")  # an update may be waiting for its reboot
         yield Unit("update-engine.timer", command="stop")  # the timer would restart it
+
+
+def _environment_line(name: str, value: str) -> str:
+    if name == _FLEET_PASSWORD:
+        return f"EnvironmentFile={_FLEET_SECRETS}\n"
+    return f'Environment="{name}={_quoted(value)}"\n'
 
 
 def files(coreos: Record, report: Report) -> Iterator[File]:
@@ -76,13 +76,16 @@ def files(coreos: Record, report: Report) -> Iterator[File]:
         yield File(_FLANNEL_OPTIONS, text.encode(), mode=0o600 if is_secret else 0o644)
     oem = coreos.record("oem")
     if oem.text("id"):
-        names = ("id", "version_id", "name", "home_url", "bug_report_url")
-        values = [(name.upper(), oem.text(name)) for name in names]
-        text = "".join(
-            f"{name}={value}\n" if name.endswith("ID") else f'{name}="{_quoted(value)}"\n'
-            for name, value in values
-        )
-        yield File(_OEM_RELEASE, text.encode(), mode=0o644)
+        yield File(_OEM_RELEASE, _oem_release(oem).encode(), mode=0o644)
+
+
+def _oem_release(oem: Record) -> str:
+    names = ("id", "version_id", "name", "home_url", "bug_report_url")
+    values = [(name.upper(), oem.text(name)) for name in names]
+    return "".join(
+        f"{name}={value}\n" if name.endswith("ID") else f'{name}="{_quoted(value)}"\n'
+        for name, value in values
+    )
 
 
 def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:

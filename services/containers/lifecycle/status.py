@@ -109,15 +109,22 @@ def _warnings(container: Container, *, probe: bool) -> Iterator[str]:
         yield error.message
     if probe:
         yield from data.warnings(container)
-    if probe and (pid := network.process_of(name)):
-        listening = network.listening_ports(pid)
-        for port in container.ports:
-            seems_swapped = port.external in listening and port.internal not in listening
-            if port.protocol == "tcp" and seems_swapped:
-                yield (
-                    f"{name} listens on port {port.external}, but not on {port.internal}; ports are"
-                    f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
-                )
+        yield from _swapped_port_warnings(container)
+
+
+def _swapped_port_warnings(container: Container) -> Iterator[str]:
+    name = container.name
+    pid = network.process_of(name)
+    if not pid:
+        return
+    listening = network.listening_ports(pid)
+    for port in container.ports:
+        seems_swapped = port.external in listening and port.internal not in listening
+        if port.protocol == "tcp" and seems_swapped:
+            yield (
+                f"{name} listens on port {port.external}, but not on {port.internal}; ports are"
+                f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
+            )
 
 
 def _setting_rows(container: Container) -> Iterator[tuple[str, object]]:

@@ -1,4 +1,7 @@
-"""The command line of `rkt run`."""
+"""The command line of `rkt run`.
+
+A *pod* has one *app* for each image. The *stage 1* is rkt's name for the way a pod is isolated.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,7 @@ def by_image(flags: Flags) -> tuple[Flags, list[AppOptions]]:
     apps: list[AppOptions] = []
     for flag, value in flags.pairs:
         name = _ALIASES.get(flag, flag)
-        if not name:
+        if not name:  # A word that is not a flag names an image.
             apps.append(AppOptions(value))
         elif name in (*_FOR_ONE_APP, "--") or (name == "mount" and apps):
             if not apps:

@@ -185,14 +185,17 @@ class Membership:
                 self._strays.discard(url)
                 continue
             problems[url] = f"it is in cluster {members.cluster}, not in {self._cluster}"
-            if url not in self._strays:
-                fields = {"hint": _MOVE_HINT.format(directory=self._file.parent)}
-                log.warning("ignoring %s: %s", url, problems[url], extra={"fields": fields})
-            self._strays.add(url)
-            self._endpoints.update([u for u in self._endpoints.urls if u not in members.clients])
+            self._ignore_stray(url, members, problems[url])
         if best is None:
             raise PeerError("; ".join(f"{url}: {problems[url]}" for url in sorted(problems)))
         return best
+
+    def _ignore_stray(self, url: str, members: MemberUrls, problem: str) -> None:
+        if url not in self._strays:
+            fields = {"hint": _MOVE_HINT.format(directory=self._file.parent)}
+            log.warning("ignoring %s: %s", url, problem, extra={"fields": fields})
+        self._strays.add(url)
+        self._endpoints.update([u for u in self._endpoints.urls if u not in members.clients])
 
     async def _ask_all(self) -> dict[str, MemberUrls | str]:
         """Return the member list of each peer that responds in time, or its failure."""
