@@ -36,18 +36,7 @@ def render(bom: Bom) -> str:
             relations.append(_relation(component_id, "STATIC_LINK", linked[source]))
         for file in component.files:
             identifier = f"SPDXRef-File-{hashlib.sha256(file.path.encode()).hexdigest()[:24]}"
-            files.append(
-                {
-                    "SPDXID": identifier,
-                    "fileName": f"./{file.path}",
-                    "checksums": [
-                        {"algorithm": "SHA1", "checksumValue": file.sha1},
-                        {"algorithm": "SHA256", "checksumValue": file.sha256},
-                    ],
-                    "copyrightText": _NOASSERTION,
-                    "licenseConcluded": _NOASSERTION,
-                }
-            )
+            files.append(_file(identifier, file.path, file.sha1, file.sha256))
             relations.append(_relation(component_id, "CONTAINS", identifier))
     document = {
         "spdxVersion": "SPDX-2.3",
@@ -84,6 +73,19 @@ def _root(bom: Bom, identifier: str) -> dict[str, object]:
         "copyrightText": _NOASSERTION,
         "licenseConcluded": _NOASSERTION,
         "licenseDeclared": _NOASSERTION,
+    }
+
+
+def _file(identifier: str, path: str, sha1: str, sha256: str) -> dict[str, object]:
+    return {
+        "SPDXID": identifier,
+        "fileName": f"./{path}",
+        "checksums": [
+            {"algorithm": "SHA1", "checksumValue": sha1},
+            {"algorithm": "SHA256", "checksumValue": sha256},
+        ],
+        "copyrightText": _NOASSERTION,
+        "licenseConcluded": _NOASSERTION,
     }
 
 

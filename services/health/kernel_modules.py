@@ -31,12 +31,7 @@ def missing(root: Path) -> Iterator[Problem]:
         # `module NAME NAME_IN_SYSFS`.
         rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]
         fields = {key: value for key, _, value in rows}
-        modules = (value.partition(" ") for key, _, value in rows if key == "module")
-        names = [
-            name
-            for name, _, name_in_sysfs in modules
-            if not (root / f"sys/module/{name_in_sysfs}/initstate").exists()
-        ]
+        names = _not_loaded(root, (value for key, _, value in rows if key == "module"))
         if not names:
             continue
         if fields.get("kernel") != (root / "proc/sys/kernel/osrelease").read_text().strip():
@@ -52,6 +47,15 @@ def missing(root: Path) -> Iterator[Problem]:
     if untrusted:
         reason, hint = _why_untrusted(root, fingerprint)
         yield Problem(KIND, f"{_cannot_load(untrusted)}: {reason}", hint, "critical", "key")
+
+
+def _not_loaded(root: Path, modules: Iterable[str]) -> list[str]:
+    """Return the names of the modules that are not loaded, given as `NAME NAME_IN_SYSFS`."""
+    return [
+        name
+        for name, _, name_in_sysfs in (module.partition(" ") for module in modules)
+        if not (root / f"sys/module/{name_in_sysfs}/initstate").exists()
+    ]
 
 
 def _for_another_kernel(root: Path, part: str, names: list[str], kernel: str) -> Iterator[Problem]:

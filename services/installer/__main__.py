@@ -6,6 +6,9 @@
 3. Install, and leave a receipt on the ESP, unless `decision` says that nothing may be written.
 4. Put the disk first in the firmware's boot order, and eject the installer if it is a CD.
 5. Reboot if the disk is then expected to boot. Otherwise ask the user to remove the installer.
+
+The *receipt* is a digest of the ISO's label and settings. It shows that this ISO has installed the
+disk already.
 """
 
 from __future__ import annotations
@@ -56,9 +59,7 @@ def main() -> int:
 
 
 def _install(release: Mapping[str, str]) -> None:
-    # This is the ISO's volume label, such as ACME_400_0_0.
-    label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
-    label = label.replace(".", "_").replace("-", "_")[:_MAX_LABEL_LENGTH]
+    label = _iso_label(release)
     medium = _wait_for(Path("/dev/disk/by-label", label))
     if medium is None:
         print(f"no drive has the label {label}, so there are no settings")
@@ -82,17 +83,28 @@ def _install(release: Mapping[str, str]) -> None:
     if action is Action.INSTALL:
         _write(disks, wanted, receipt)
     disk = next((disk for disk in disks if facts[disk].receipt == receipt), disks[0])
-    starts_next = _prefer(disk, release["NAME"])
+    _start_installed(disk, medium, release["NAME"], action)
+
+
+def _iso_label(release: Mapping[str, str]) -> str:
+    """Return the ISO's volume label, such as ACME_400_0_0."""
+    label = f"{release['ID']}_{release['IMAGE_VERSION']}".upper()
+    return label.replace(".", "_").replace("-", "_")[:_MAX_LABEL_LENGTH]
+
+
+def _start_installed(disk: Path, medium: Path, title: str, action: Action) -> None:
+    """Reboot into the installed disk, or ask the user to do that."""
+    starts_next = _prefer(disk, title)
     is_ejected = _eject(medium)
     # If each reboot led back to the installer, the machine would reboot for ever. So it reboots
     # only if the firmware has taken the new boot order, or if the CD is out after an installation.
     # If the disk was installed already, the machine has come back to the installer once before,
     # and an ejected CD is not trusted to prevent that.
     if starts_next or (is_ejected and action is Action.INSTALL):
-        _say(f"{release['NAME']} is installed on {disk}. Rebooting into it.")
+        _say(f"{title} is installed on {disk}. Rebooting into it.")
         systemctl.run("reboot")
     else:
-        _say(f"{release['NAME']} is installed on {disk}. Remove the installer, and reboot.")
+        _say(f"{title} is installed on {disk}. Remove the installer, and reboot.")
 
 
 def _wait_for(*devices: Path) -> Path | None:

@@ -171,6 +171,16 @@ def _disk(
             notify("ignoring the disk size: an existing disk is not resized")
         kept.hold(target, raw, system)
         return Disk(target)
+    _keep_or_discard_saved_disks(directory, options, notify)
+    size = None if options.disk_size is None else options.disk_size * MIB
+    disk = overlay(raw, target, programs, size)
+    kept.hold(target, raw, system)
+    return disk
+
+
+def _keep_or_discard_saved_disks(
+    directory: Path, options: Options, notify: Callable[[str], None]
+) -> None:
     others = list(directory.glob("disk-*.qcow2"))
     if options.keep:
         suffix = "; the other image's disk is preserved for --keep" if others else ""
@@ -178,10 +188,6 @@ def _disk(
     else:
         for old in others:
             kept.discard(old)
-    size = None if options.disk_size is None else options.disk_size * MIB
-    disk = overlay(raw, target, programs, size)
-    kept.hold(target, raw, system)
-    return disk
 
 
 def _spec(

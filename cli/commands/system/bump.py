@@ -1,4 +1,7 @@
-"""`./strake bump`: update the Debian packages, build and check the result, and commit it."""
+"""`./strake bump`: update the Debian packages, build and check the result, and commit it.
+
+A *product* is a brand in a repository of its own, which builds on a pinned version of Strake.
+"""
 
 import dataclasses
 import hashlib
@@ -23,7 +26,7 @@ from cli.progress.download_bar import download_bar
 from release.assurance.audit import assess
 from release.assurance.audit import settings as audit_settings
 from release.assurance.audit.model import AuditError
-from release.contents.artifacts import DEFAULT_BRAND, FORMATS_FILE, artifact_set
+from release.contents.artifacts import DEFAULT_BRAND, FORMATS_FILE, ArtifactSet, artifact_set
 from release.source_tree import versions
 from release.workflows.bump import run as bumps
 from release.workflows.bump.errors import BumpError
@@ -158,34 +161,43 @@ def _check(root: Path, brand: Brand) -> None:
     config check` reads. `root` is the temporary clone with the updated locks.
     """
     built = artifact_set(root, brand, versions.load(root).version)
-    name = brand.directory.name
     # Formats such as qcow2 only wrap the disk image, so they are not built.
     formats = {image_format.name for image_format in table.load(root / FORMATS_FILE)}
     wrappers = {variant.role(format_name) for format_name in formats for variant in brand.variants}
     targets = [target for target in built.targets if target.partition(":")[2] not in wrappers]
-    # The inventories to record. Each key is the options for one run of `./strake config inventory`,
-    # and its value is the root.tar that this run reads.
+    if assembled_product() is None:
+        targets = list(dict.fromkeys([*targets, _BASE_TREE]))
+    inventories = _inventories(root, brand, built)
+    _build(root, targets)
+    _require_healthy_boots(root, brand, built)
+    log("update the inventory of the image")
+    for options, root_tar in inventories.items():
+        argv = (str(root / "strake"), "config", "inventory", *options, "--root-tar", str(root_tar))
+        run(argv, base=os.environ, cwd=root)
+
+
+def _inventories(root: Path, brand: Brand, built: ArtifactSet) -> dict[tuple[str, ...], Path]:
+    """Return the options of each run of `./strake config inventory`, and the root.tar it reads."""
+    name = brand.directory.name
     inventories: dict[tuple[str, ...], Path] = {}
     # In Strake's own repository, unlike in a product, the bump also updates the packages that all
     # brands share. So the default brand's inventory is recorded, whichever brand was asked for.
     if assembled_product() is None:
-        targets = list(dict.fromkeys([*targets, _BASE_TREE]))
         inventories["--brand", DEFAULT_BRAND] = root / "dist/os.rootfs/tree/root.tar"
     if name == DEFAULT_BRAND and flavors.METAL in brand.flavors:
         metal = ("--brand", name, "--flavor", flavors.METAL)
         inventories[metal] = built.output("metal-tree", "root.tar", root)
     if (brand.directory / "inventory.json").exists():
         inventories["--brand", name] = built.output("tree", "root.tar", root)
-    _build(root, targets)
+    return inventories
+
+
+def _require_healthy_boots(root: Path, brand: Brand, built: ArtifactSet) -> None:
     for variant in brand.variants:
         log(f"boot the {variant.title}")
         if problems := boot_problems(built.output(variant.image_role, "disk.raw.zst", root).parent):
             lines = "".join(f"\n  {problem}" for problem in problems)
             raise BumpError(f"the updated {variant.title} does not boot to a healthy state:{lines}")
-    log("update the inventory of the image")
-    for options, root_tar in inventories.items():
-        argv = (str(root / "strake"), "config", "inventory", *options, "--root-tar", str(root_tar))
-        run(argv, base=os.environ, cwd=root)
 
 
 def _build(root: Path, targets: Sequence[str]) -> None:

@@ -8,7 +8,8 @@ staging and after the gate's tests, so that a refusal comes as early as possible
 publish meanwhile, so the binding decision is made inside the transaction that publishes.
 
 A channel's *gate* is the set of checks that a release must pass to enter it. To *qualify* a release
-is to run those checks and to store their signed results.
+is to run those checks and to store their signed results. A *loss* is something that machines would
+lose by the update, such as a package.
 """
 
 import datetime

@@ -91,15 +91,18 @@ class Member:
             if role == applied_role:
                 return
             if role == WORKER:
-                if enrollment and enrollment.demoted:  # It was a member, and had `root`.
-                    await self.auth.revoke_role(name, ROOT)
-                own_permissions = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
-                await self.auth.ensure_role(name, own_permissions)
-                # A worker has three roles: one for its own keys, which is named like the user, the
-                # one that all workers share, and the one for the keys of applications.
-                await self.auth.ensure_user(name, (name, WORKER_ROLE, grants.ROLE))
+                await self._ensure_worker_user(name, enrollment)
             elif role in (MEMBER, "admin"):
                 await self.auth.ensure_user(name, (ROOT,))
             else:
                 await self.auth.remove(name)
             applied_role = role
+
+    async def _ensure_worker_user(self, name: str, enrollment: Enrollment | None) -> None:
+        if enrollment and enrollment.demoted:  # It was a member, and had `root`.
+            await self.auth.revoke_role(name, ROOT)
+        own_permissions = permissions.own(self.prefix, name.removeprefix(MACHINE_PREFIX))
+        await self.auth.ensure_role(name, own_permissions)
+        # A worker has three roles: one for its own keys, which is named like the user, the one that
+        # all workers share, and the one for the keys of applications.
+        await self.auth.ensure_user(name, (name, WORKER_ROLE, grants.ROLE))

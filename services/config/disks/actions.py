@@ -1,4 +1,8 @@
-"""Formatting, mounting and unmounting. Everything is checked before the first change."""
+"""Formatting, mounting and unmounting. Everything is checked before the first change.
+
+A caller may pass the `Device.fingerprint` from an earlier listing as `expect`. The action is then
+refused if the device has changed since.
+"""
 
 from __future__ import annotations
 
@@ -188,6 +192,11 @@ def _erase(host: Host, device: Device) -> None:
     for part in reversed(list(device.walk())):
         if part is device or part.type == "part":
             host.run("wipefs", "--all", "--quiet", part.path)
+    _forget_volumes(host, device)
+
+
+def _forget_volumes(host: Host, device: Device) -> None:
+    """Remove the crypttab entries and the key files of the encrypted volumes on a device."""
     names = {rules.volume_name(part.uuid) for part in device.walk() if part.content == devices.LUKS}
     if names:
         # A clone has the same UUID, and still needs the key.

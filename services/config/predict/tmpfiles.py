@@ -16,21 +16,27 @@ _FIELD = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Report each unknown owner. systemd-tmpfiles would skip such a line, and then fail."""
     accounts = setup.machine.accounts
-    kinds = (("user", set(accounts.users)), ("group", set(accounts.groups)))
+    known = {"user": set(accounts.users), "group": set(accounts.groups)}
     declared = _declared(setup)
     for path, text in setup.texts.items():
         if not _FILE.fullmatch(path):
             continue
         for line in re.findall(r"(?m)^[ \t]*[^#\s].*", text):
-            # The fields are type, path, mode, user and group, as in `d /srv/app 0755 app app`. A
-            # leading ":" means that the owner is set only when the path is created.
-            owners = [field.strip("\"'").removeprefix(":") for field in _FIELD.findall(line)[3:5]]
-            for name, (kind, known) in zip(owners, kinds, strict=False):
-                # "-" is the default owner, and "%" starts a specifier such as %u.
-                is_name = name not in ("", "-") and "%" not in name and not is_number(name)
-                if is_name and name not in known and name not in declared:
+            for kind, name in _named_owners(line):
+                if name not in known[kind] and name not in declared:
                     message = f"{path} names the {kind} {name}, which does not exist: create it"
                     yield about_file(path, message, name)
+
+
+def _named_owners(line: str) -> Iterator[tuple[str, str]]:
+    """Yield ("user", NAME) and ("group", NAME) for the owners that a line gives by name."""
+    # The fields are type, path, mode, user and group, as in `d /srv/app 0755 app app`. A leading
+    # ":" means that the owner is set only when the path is created.
+    owners = [field.strip("\"'").removeprefix(":") for field in _FIELD.findall(line)[3:5]]
+    for kind, name in zip(("user", "group"), owners, strict=False):
+        # "-" is the default owner, and "%" starts a specifier such as %u.
+        if name not in ("", "-") and "%" not in name and not is_number(name):
+            yield kind, name
 
 
 def _declared(setup: ProvisionedMachine) -> set[str]:

@@ -1,4 +1,8 @@
-"""Parses version 2 of cloud-init's network config, which is netplan's format."""
+"""Parses version 2 of cloud-init's network config, which is netplan's format.
+
+A `Table` maps each netplan key to a systemd setting, written as `Section.Key`, and to the function
+that checks and converts its value.
+"""
 
 from __future__ import annotations
 

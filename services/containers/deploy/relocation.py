@@ -9,6 +9,9 @@ storage that both hosts share.
 For example, a file changes db's directory from /srv/a to /srv/b. The deployment's stored record
 says that db-1 has had its data in /srv/a, so both *places* are compared. If /srv/b is empty, the
 deployment is refused. If it has older or fewer files, there is a warning.
+
+A plan has one `Step` for each container. `step.machine` is where the container is to be, and
+`step.source` is the machine that it moves away from, if any. The *holder* has the container now.
 """
 
 from __future__ import annotations
@@ -74,6 +77,10 @@ def updated_mounts(
     )
 
 
+def _runs_with_same_volumes(step: Step) -> bool:
+    return bool(step.installed and step.installed.running) and "volumes" not in step.reasons
+
+
 @dataclass
 class Relocations:
     """The checks of one plan. Only `ask` does I/O."""
@@ -90,11 +97,12 @@ class Relocations:
         """Yield a warning for each copy that may be incomplete. Raises Conflict."""
         all_facts = [*self.data.renamed_volumes(), *self._second_databases()]
         for step in self.steps:
-            if step.action not in (Action.KEEP, Action.DELETE):
-                for mount in step.new_container.mounts:
-                    if not is_system_path(mount.source):
-                        all_facts += self._facts(step, mount)
-                        yield from self._hidden_files(step, mount)
+            if step.action in (Action.KEEP, Action.DELETE):
+                continue
+            for mount in step.new_container.mounts:
+                if not is_system_path(mount.source):
+                    all_facts += self._facts(step, mount)
+                    yield from self._hidden_files(step, mount)
         for facts in all_facts:
             yield from data_rules.enforce(facts, self.request.overrides)
 
@@ -167,12 +175,13 @@ class Relocations:
         files. That is no problem, because the container writes nothing there.
         """
         holder = step.source or step.machine
-        if mount.read_only and mount.is_host_path and step.name in holder.containers:
-            for old_mount in holder.containers[step.name].container.mounts:
-                if old_mount.path == mount.path:
-                    facts = self._compared(step, mount, DataPlace(holder.id, old_mount.source))
-                    if facts.contents and not facts.contents.files:
-                        yield facts
+        if not (mount.read_only and mount.is_host_path and step.name in holder.containers):
+            return
+        for old_mount in holder.containers[step.name].container.mounts:
+            if old_mount.path == mount.path:
+                facts = self._compared(step, mount, DataPlace(holder.id, old_mount.source))
+                if facts.contents and not facts.contents.files:
+                    yield facts
 
     def _servers_outside_deployment(self, step: Step, mount: Volume) -> Iterator[Facts]:
         """Yield facts for each container outside the deployment that is a second server on a mount.
@@ -223,9 +232,7 @@ class Relocations:
         for (one, mount), (other, other_mount) in combinations(servers, 2):
             is_pair = one.machine is other.machine and one is not other
             # Two servers that both run already, and keep their volumes, are not refused now.
-            both_run = all(step.installed and step.installed.running for step in (one, other))
-            changes_volumes = any("volumes" in step.reasons for step in (one, other))
-            is_new = not both_run or changes_volumes
+            is_new = not (_runs_with_same_volumes(one) and _runs_with_same_volumes(other))
             if is_pair and is_new and mount.shares_writes(other_mount):
                 yield Facts(
                     container=other.name,

@@ -182,16 +182,22 @@ def contents(source: str) -> Contents:
     identity = f"{top.st_ino} {top.st_ctime_ns}"
     if len(files) == _MAX_FILES:
         return Contents(_MAX_FILES, 0, identity)
+    times = _write_times(files, path)
+    return Contents(len(times), max(times, default=0), identity)
+
+
+def _write_times(files: list[Path], source: Path) -> list[int]:
+    """Return when each regular file of a source was last written, leaving out placeholders."""
     times = []
     for file in files:
         with suppress(FileNotFoundError):
             status = file.lstat()
             is_placeholder = (
-                not status.st_size if file == path else _PLACEHOLDER.fullmatch(file.name)
+                not status.st_size if file == source else _PLACEHOLDER.fullmatch(file.name)
             )
             if stat.S_ISREG(status.st_mode) and not is_placeholder:
                 times.append(int(status.st_mtime))
-    return Contents(len(times), max(times, default=0), identity)
+    return times
 
 
 def docker_volumes() -> list[str]:

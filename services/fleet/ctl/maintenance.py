@@ -1,5 +1,7 @@
 """The maintenance commands: cordon, uncordon, rebalance and recover.
 
+The *registry* is fleet's record in etcd of the units and where they should run.
+
 When etcd has been emptied or restored from a backup, the registry may lack units that are running.
 The machines do not stop those units, but keep them. `recover` lists the kept units. With `--keep`
 it writes them back into the registry, and with `--discard` it lets the registry's state apply.
@@ -85,16 +87,20 @@ def recover(client: Client, flags: Arguments) -> int:
     elif flags.keep or flags.discard:
         _decide(client, flags, kept)
     else:
-        rows = [[name, machine_label_for(client, machine_id)] for name, machine_id in kept]
-        for line in table_lines([["UNIT", "MACHINE"], *rows], tabs=True):
-            print(line)
-        print(
-            "The registry is new or was restored, and it would stop these units. Either restore a\n"
-            "current backup of etcd, or pass --keep to write them into the registry as they are,\n"
-            "or pass --discard to obey the registry.",
-            file=sys.stderr,
-        )
+        _print_kept(client, kept)
     return 0
+
+
+def _print_kept(client: Client, kept: Sequence[tuple[str, str]]) -> None:
+    rows = [[name, machine_label_for(client, machine_id)] for name, machine_id in kept]
+    for line in table_lines([["UNIT", "MACHINE"], *rows], tabs=True):
+        print(line)
+    print(
+        "The registry is new or was restored, and it would stop these units. Either restore a\n"
+        "current backup of etcd, or pass --keep to write them into the registry as they are,\n"
+        "or pass --discard to obey the registry.",
+        file=sys.stderr,
+    )
 
 
 def _decide(client: Client, flags: Arguments, kept: Sequence[tuple[str, str]]) -> None:

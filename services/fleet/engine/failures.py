@@ -2,7 +2,7 @@
 
 A state has systemd's `load`, `active` and `sub` states, and two fields from fleet's agent. `health`
 is empty unless a health check is pending or failing. `outcome` is empty unless the unit has ended,
-keeps crashing, or was not started.
+keeps crashing, or was not started. A *copy* is a unit on one particular machine.
 """
 
 from __future__ import annotations

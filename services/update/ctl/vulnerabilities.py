@@ -1,4 +1,8 @@
-"""`strakectl vulnerabilities`: what the vendor has published about the running release."""
+"""`strakectl vulnerabilities`: what the vendor has published about the running release.
+
+The vendor publishes a *list* for each release and flavor, which decodes to an `Assessment`. Each
+vulnerability in it names the *parts* that have it: the image, the toolbox or an extension.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,6 @@ import datetime
 import json
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -110,10 +113,10 @@ def from_lists(
     newest = max(published or lists.versions(store).values(), default=version)
     newer = None
     if newest > version:
-        with suppress(trust.MetadataError):
+        try:
             packed = published.get(newest) or lists.stored(store, newest, flavor) or b""
             newer = newest, decode(packed, str(newest))
-        if newer is None:
+        except trust.MetadataError:
             notes.append(f"{newest} is newer, but what it fixes is not published yet")
     return Knowledge(version, flavor, decode(own, f"the list of {version}"), newer, tuple(notes))
 
@@ -194,7 +197,11 @@ def lines(document: Mapping[str, Any]) -> Iterator[str]:
         yield f"{document['id']} {_STATUSES[document['status']]}"
         for row in rows:
             yield from _details(row)
-        return
+    else:
+        yield from _overview(rows)
+
+
+def _overview(rows: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     if rows:
         table = [("ID", "SEVERITY", "PACKAGE", "FIXED IN", "SUMMARY"), *map(_cells, rows)]
         yield from format_table(table).splitlines()

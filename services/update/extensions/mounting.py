@@ -1,4 +1,7 @@
-"""Read the extension-release file of a directory or a disk image, as systemd finds it."""
+"""Read the extension-release file of a directory or a disk image, as systemd finds it.
+
+That file says which OS releases an extension fits. A *sysext* extends /usr, and a *confext* /etc.
+"""
 
 from __future__ import annotations
 
@@ -91,6 +94,8 @@ def may_mount(host: ExtensionHost) -> bool:
 
 def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
     """Return the offset of the file system that holds the release file, and its mount point."""
+    # A confext has its release file in /etc, so not in a /usr partition.
+    usable = {type_: at for type_, at in _PARTITIONS.items() if kind is SYSEXT or not at}
     with image.open("rb") as file:
         read_at = partial(os.pread, file.fileno())
         for sector_size in (gpt.SECTOR, 4096):
@@ -99,11 +104,9 @@ def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
                 partitions = primary.partitions.values()
             except gpt.GptError:
                 continue
-            for type_, mounted_at in _PARTITIONS.items():
-                # A confext has its release file in /etc, so not in a /usr partition.
-                can_hold_file = kind is SYSEXT or not mounted_at
+            for type_, mounted_at in usable.items():
                 for partition in partitions:
-                    if partition.type == type_ and can_hold_file:
+                    if partition.type == type_:
                         return partition.offset, mounted_at
     return 0, ""  # no such partition: the image is taken as a bare file system
 

@@ -1,4 +1,8 @@
-"""Read the boot files of a disk, and make them a copy of another disk's."""
+"""Read the boot files of a disk, and make them a copy of another disk's.
+
+The *boot files* are the root slots, the UKIs (unified kernel images) that boot them, and the other
+files on the ESP (EFI system partition). A copy is made in steps, which `steps.next_step` chooses.
+"""
 
 from __future__ import annotations
 
@@ -42,13 +46,17 @@ def read(disk: DiskPaths) -> Contents:
     entries = tuple(read_entries(disk.esp)) if (disk.esp / UKI_DIR).is_dir() else ()
     left_out = _UNSHARED | {str(UKI_DIR / entry.file) for entry in entries}
     digests = {}
-    for directory, _, names in os.walk(disk.esp, onerror=_raise):
-        for path in (Path(directory, name) for name in names if not name.endswith(_DRAFTS)):
-            name = str(path.relative_to(disk.esp))
-            if name not in left_out:
-                # Each disk has its own attempts, so only the presence of that file counts.
-                digests[name] = "" if name == BIOS_ATTEMPTS else files.sha256(path)
+    for path in _finished_files(disk.esp):
+        name = str(path.relative_to(disk.esp))
+        if name not in left_out:
+            # Each disk has its own attempts, so only the presence of that file counts.
+            digests[name] = "" if name == BIOS_ATTEMPTS else files.sha256(path)
     return Contents(read_slots(disk.disk), entries, digests)
+
+
+def _finished_files(esp: Path) -> Iterator[Path]:
+    for directory, _, names in os.walk(esp, onerror=_raise):
+        yield from (Path(directory, name) for name in names if not name.endswith(_DRAFTS))
 
 
 def follow(source: DiskPaths, copy: DiskPaths, running: UUID | None) -> None:

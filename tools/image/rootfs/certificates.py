@@ -1,4 +1,8 @@
-"""The system CA store and /etc/ca-certificates.conf, which the package's postinst would create."""
+"""The system CA store and /etc/ca-certificates.conf, which the package's postinst would create.
+
+That file is the *selection*: it lists the shipped certificates, with `!` before a distrusted one.
+The *bundle* is one file with all trusted certificates.
+"""
 
 from __future__ import annotations
 

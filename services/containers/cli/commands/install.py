@@ -123,14 +123,7 @@ def install(args: Namespace, client: Client) -> int:
         health=health,
         started=args.start,
     )
-    body: dict[str, Any] = documents.to_request(wanted) | {"Pull": args.pull} | _settings(args)
-    body["Environment"] = {"Id": args.env_id, "Source": args.env_url}
-    if variables or args.env_file:
-        body["Environment"]["Variables"] = documents.variables_to_json(variables)
-    if args.allow_shared:
-        body["AllowShared"] = True
-    if not args.net_links:
-        del body["NetworkLinks"]
+    body = _request_body(args, wanted, variables)
     # Validate all requests first: a mistake in the last name must not leave the first installed.
     for target in targets:
         documents.install_request(target.name, body)
@@ -159,6 +152,19 @@ def install(args: Namespace, client: Client) -> int:
     return show(outcomes, args)
 
 
+def _request_body(args: Namespace, wanted: Container, variables: dict[str, str]) -> dict[str, Any]:
+    """Return the fields that the requests for all containers share."""
+    body: dict[str, Any] = documents.to_request(wanted) | {"Pull": args.pull} | _settings(args)
+    body["Environment"] = {"Id": args.env_id, "Source": args.env_url}
+    if variables or args.env_file:
+        body["Environment"]["Variables"] = documents.variables_to_json(variables)
+    if args.allow_shared:
+        body["AllowShared"] = True
+    if not args.net_links:
+        del body["NetworkLinks"]
+    return body
+
+
 def _refuse_project_member(client: Client, target: Locator) -> None:
     """Raise Conflict for a project's container: an install bypasses release steps and records."""
     for name, record in projects.records(client, target.host).items():
@@ -167,8 +173,7 @@ def _refuse_project_member(client: Client, target: Locator) -> None:
             raise Conflict(message, "change the project's file, and run `gear deploy`")
 
 
-def _settings(args: Namespace) -> dict[str, Any]:
-    """Return the fields of `model.settings` that were given."""
+def _release_command(args: Namespace) -> list[str]:
     try:
         release = shlex.split(args.release or "")
     except ValueError as error:
@@ -176,6 +181,12 @@ def _settings(args: Namespace) -> dict[str, Any]:
     if args.release and (operators := {"&&", "||", "|", ";", ">"}.intersection(release)):
         hint = "write --release \"sh -c '...'\""
         raise UsageError(f"--release runs no shell, but has {min(operators)}", hint)
+    return release
+
+
+def _settings(args: Namespace) -> dict[str, Any]:
+    """Return the fields of `model.settings` that were given."""
+    release = _release_command(args)
     entrypoint: list[str] | None = None
     if args.entrypoint is not None:
         entrypoint = [args.entrypoint] if args.entrypoint else []
