@@ -58,10 +58,15 @@ def _named_images(
                 if instruction.name == "ARG":
                     variables |= plan.declared(instruction, variables, given)
                 for flag, value in instruction.flags:
-                    options = f"{flag}={words.expand(value, variables)}".removeprefix("mount=")
-                    sources = re.findall(r"(?:^|,)from=([^,]+)", options)
+                    sources = _sources(flag, words.expand(value, variables))
                     names += [(instruction.where, source) for source in sources]
         yield from ((where, name) for where, name in names if "@" in name)
+
+
+def _sources(flag: str, value: str) -> list[str]:
+    """Return NAME of `--from=NAME` or of `--mount=type=bind,from=NAME`."""
+    options = f"{flag}={value}".removeprefix("mount=")
+    return re.findall(r"(?:^|,)from=([^,]+)", options)
 
 
 def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
@@ -81,12 +86,16 @@ def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
                 return
         except HttpError as error:
             if endpoint is own:
-                hint = error.hint or "check the registry, and try again"
-                if getattr(error, "status", 0) == 404:
-                    hint = "check the name and the digest; the registry may have deleted the image"
+                hint = _hint(error)
                 raise ContainerfileError(f"cannot download {pinned}: {error}", hint) from error
         except (LookupError, TypeError, ValueError) as error:
             raise ContainerfileError(f"{pinned} is not a container image") from error
+
+
+def _hint(error: HttpError) -> str:
+    if getattr(error, "status", 0) == 404:
+        return "check the name and the digest; the registry may have deleted the image"
+    return error.hint or "check the registry, and try again"
 
 
 def _download(registry: Registry, pinned: Pinned, scratch: Path) -> oci.Image:

@@ -1,4 +1,8 @@
-"""Find out from outside how long machines will still accept a repository's metadata."""
+"""Find out from outside how long machines will still accept a repository's metadata.
+
+A *role* is a signed metadata file of The Update Framework (TUF): root, targets, snapshot or
+timestamp, or that of a channel or a release.
+"""
 
 import datetime
 from collections.abc import Callable, Iterator

@@ -71,16 +71,7 @@ class _Handler(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items()}
         path = self.path.partition("?")[0]
         if live.is_page(path):
-            host = headers.get("host", "")
-            # A page shows the repository's URL. Use the name by which the client has reached us,
-            # unless the Host header is malformed.
-            url = f"http://{host}/" if _HOST.fullmatch(host) else server.url
-            verification = server.watch.poll()
-            # If the repository is in a bucket, list its files once for the whole page.
-            with Store(server.directory).indexed():
-                page = live.render_page(
-                    server.directory, verification, server.page_settings, url, path
-                )
+            page = self._render_page(path, headers.get("host", ""))
             status = 404 if page is None else 200
             self._send_page(
                 page or not_found_page(server.page_settings.theme),
@@ -105,6 +96,16 @@ class _Handler(BaseHTTPRequestHandler):
         self.end_headers()
         if with_body and response.path is not None:
             self._send_file(response)
+
+    def _render_page(self, path: str, host: str) -> str | None:
+        server = self.server
+        # A page shows the repository's URL. Use the name by which the client has reached us, unless
+        # the Host header is malformed.
+        url = f"http://{host}/" if _HOST.fullmatch(host) else server.url
+        verification = server.watch.poll()
+        # If the repository is in a bucket, list its files once for the whole page.
+        with Store(server.directory).indexed():
+            return live.render_page(server.directory, verification, server.page_settings, url, path)
 
     def _send_page(self, text: str, *, with_body: bool, status: int = 200) -> None:
         page = text.encode()

@@ -1,4 +1,7 @@
-"""Validates and converts `kernelArguments`, and the add-ons among `storage.files`."""
+"""Validates and converts `kernelArguments`, and the add-ons among `storage.files`.
+
+An *add-on* is a file that adds arguments to the command line of the unified kernel image (UKI).
+"""
 
 from __future__ import annotations
 
@@ -38,8 +41,12 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
                 f"{' '.join(signed)} cannot be removed from the kernel command line: it is signed; "
                 "add an argument that overrides it",
             )
+    _check_addons(tree, cmdline, report)
+
+
+def _check_addons(tree: Object, cmdline: str, report: Report) -> None:
     for file in addon_files(tree):
-        path = ("storage", "files", tree["storage"]["files"].index(file))
+        path: Path = ("storage", "files", tree["storage"]["files"].index(file))
         try:
             _check_new(addon.arguments_of(_addon(file)).split(), cmdline, path, report)
         except ValueError as error:

@@ -2,6 +2,9 @@
 
 The server only names a version. The installer takes it from the channel's signed metadata, and
 ignores the URLs and hashes in the answer.
+
+A `Grant` is the version that the machine may install, if any, with the reason. An *order* is an
+operator's demand for a version. It is *spent* once it has been staged.
 """
 
 from __future__ import annotations
