@@ -55,15 +55,15 @@ def ostree(
         return
     width = max([7, *(len(name) + 1 for name in channels)])
     for name, commits in channels.items():
-        if commits:
-            counts = f"{sum(commit.new for commit in commits)} of {len(commits)} commits are new"
-            cells = (name, commits[0].version, f"{commits[0].commit}  {counts}")
-            click.echo(table_row(cells, (width, 11), gap=1))
-            if withdrawn := [commit.version for commit in commits if commit.withdrawn]:
-                click.echo(
-                    f"note: the history of {name} keeps the withdrawn {', '.join(withdrawn)}, so a"
-                    " fresh export has other commit IDs; compare the content checksums instead",
-                    err=True,
-                )
-        else:
+        if not commits:
             click.echo(table_row((name, "no release"), (width,), gap=1))
+            continue
+        counts = f"{sum(commit.new for commit in commits)} of {len(commits)} commits are new"
+        cells = (name, commits[0].version, f"{commits[0].commit}  {counts}")
+        click.echo(table_row(cells, (width, 11), gap=1))
+        if withdrawn := [commit.version for commit in commits if commit.withdrawn]:
+            click.echo(
+                f"note: the history of {name} keeps the withdrawn {', '.join(withdrawn)}, so a"
+                " fresh export has other commit IDs; compare the content checksums instead",
+                err=True,
+            )

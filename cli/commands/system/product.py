@@ -92,13 +92,7 @@ def new(
     if moved and (listed_flavors or formats):
         raise click.UsageError("--from takes the flavors and formats from the brand's brand.toml")
     images = image_choice(listed_flavors, formats)
-    if directory is None:
-        # With `--from CLONE/os/brands/acme`, the default is the directory acme next to CLONE.
-        if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
-            raise click.UsageError("missing the product's NAME")
-        clone = moved.parents[2]
-        directory = clone.parent / moved.name
-    target = directory.resolve()
+    target = (directory or _default_directory(moved)).resolve()
     bases = BaseCache.in_cache(cache_dir())
     first, url = _first_base(bases, sources)
     created = create_product(
@@ -123,6 +117,14 @@ def product() -> None:
 
     To keep your brand in a clone of Strake, use `./strake brand new`.
     """
+
+
+def _default_directory(moved: Path | None) -> Path:
+    """Return the directory acme next to CLONE for `--from CLONE/os/brands/acme`."""
+    if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
+        raise click.UsageError("missing the product's NAME")
+    clone = moved.parents[2]
+    return clone.parent / moved.name
 
 
 def _brand_directory(given: str) -> Path:
@@ -217,29 +219,36 @@ def update(requested: str) -> None:
         # This is how the user checks again, after fixing what an earlier update has reported.
         _check_against_base(root, settings.name, settings.base)
         return
-    # The product's holds.toml keeps Debian packages at their versions. Refuse a base that would
-    # change a held package, and a hotfix branch that lacks a hold of the main branch.
-    hold_check = HoldCheck(root, log, product=root, brand=settings.name)
-    hold_check.require_current()
-    if holds.load([root]):
-        _fetch_current_base(bases, root, settings)
-        hold_check.require_base(bases.git, settings.base.commit, selected.commit)
+    _require_holds_kept(bases, root, settings, selected)
     if is_from_package:
         # No git URL supplies this base, so the product's own repository keeps it, under a tag.
         bases.store_in(selected, product)
     set_base(root, selected)
     product.commit(f"Update the base to {selected.version}", Path(FILE))
-    old = settings.base.version
-    new = selected.version
-    if old == new:
-        old = f"{old} ({settings.base.commit[:12]})"
-        new = f"{new} ({selected.commit[:12]})"
-    click.echo(f"updated the base from {old} to {new} and committed {FILE}")
+    click.echo(f"updated the base {_from_to(settings.base, selected)} and committed {FILE}")
     if is_from_package:
         click.echo(_PUSH_TAGS_NOTE)
     _print_upgrade_notes(bases, root, settings, selected)
     _check_against_base(root, settings.name, selected)
     suggest("see what changes", command="./strake diff")
+
+
+def _require_holds_kept(bases: BaseCache, root: Path, settings: Settings, selected: Base) -> None:
+    """Refuse a base that would change a package that the product's holds.toml keeps at its version.
+
+    A hotfix branch that lacks a hold of the main branch is refused too.
+    """
+    hold_check = HoldCheck(root, log, product=root, brand=settings.name)
+    hold_check.require_current()
+    if holds.load([root]):
+        _fetch_current_base(bases, root, settings)
+        hold_check.require_base(bases.git, settings.base.commit, selected.commit)
+
+
+def _from_to(old: Base, new: Base) -> str:
+    if old.version == new.version:
+        return f"from {old.version} ({old.commit[:12]}) to {new.version} ({new.commit[:12]})"
+    return f"from {old.version} to {new.version}"
 
 
 def _fetch_current_base(bases: BaseCache, root: Path, settings: Settings) -> None:

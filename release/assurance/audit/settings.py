@@ -1,6 +1,7 @@
 """A brand's `audit.toml`: its feeds, its threshold, and the vendor's decisions.
 
-docs/release/audit.md describes the keys. A brand without the file has the defaults.
+docs/release/audit.md describes the keys. A brand without the file has the defaults. A *feed* is a
+published database of vulnerabilities.
 """
 
 import datetime
@@ -225,6 +226,11 @@ def _decision(row: Table) -> Decision:
         architectures=row.strings("architectures", _one_of(*architectures.NAMES), default=()),
         expires=row.date("expires") if "expires" in row else None,
     )
+    _check_decision(row, decision)
+    return decision
+
+
+def _check_decision(row: Table, decision: Decision) -> None:
     for char in decision.reason:
         if not char.isprintable() and char not in JOINERS:
             name = unicodedata.name(char, "a control character")
@@ -236,7 +242,6 @@ def _decision(row: Table) -> Decision:
     for name in ("versions", "binaries", "flavors", "architectures"):
         if name in row and not getattr(decision, name):
             row.fail(f"{name} is empty", "remove the key to mean all of them")
-    return decision
 
 
 def _one_of(*values: str) -> StringFormat:

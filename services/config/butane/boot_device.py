@@ -1,4 +1,7 @@
-"""Desugars `boot_device` into the `storage` entries that Butane generates for it."""
+"""Desugars `boot_device` into the `storage` entries that Butane generates for it.
+
+The *origins* map the path of each generated entry to the setting in `boot_device` that it is from.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +38,15 @@ def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
         if luks and "tpm2" not in luks:
             report.error((*_PATH, "luks"), "boot_device encrypts nothing without `tpm2: true`")
         return origins
+    root_device = mirrored_disk.ARRAY if mirrors else "/dev/disk/by-partlabel/root"
+    return origins | _add(tree, "luks", _luks_entries(luks, root_device))
+
+
+def _luks_entries(luks: Tree, device: str) -> list[Entry]:
+    """Return the entries for an encrypted volume on `device`, and for its file system."""
     volume = {
         "clevis": {key: luks[key] for key in ("tang", "threshold", "tpm2") if key in luks},
-        "device": mirrored_disk.ARRAY if mirrors else "/dev/disk/by-partlabel/root",
+        "device": device,
         **({"discard": luks["discard"]} if "discard" in luks else {}),
         "label": "luks-root",
         "name": "root",
@@ -49,8 +58,7 @@ def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
         "label": "root",
         "wipeFilesystem": True,
     }
-    generated = [("luks", "name", volume), ("filesystems", "device", filesystem)]
-    return origins | _add(tree, "luks", generated)
+    return [("luks", "name", volume), ("filesystems", "device", filesystem)]
 
 
 def _mirror_entries(devices: list[str]) -> list[Entry]:

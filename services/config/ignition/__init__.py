@@ -2,7 +2,8 @@
 
 A config is parsed, filtered to the keys of its spec version, and validated. Spec 2 is first
 translated to spec 3. Referenced configs are fetched, validated the same way and merged depth first.
-Only a config without errors becomes a desired state.
+Only a config without errors becomes a desired state. A *tree* is a config's parsed JSON, and a
+*finding* is an error, a warning or a note about it.
 
 The parts, from top to bottom:
 
@@ -255,12 +256,16 @@ class _Parser:
                 return config
             path: Path = ("ignition", "config", "replace")
             return self._load_reference(references["replace"], path, config, report) or config
+        return self._merge_references(config, references, report)
+
+    def _merge_references(self, config: _Config, references: Object, report: Report) -> _Config:
+        """Merge the referenced configs into `config` in order, up to the first that has errors."""
         key = "merge" if config.version >= (3, 0) else "append"
         result = config
         for index, reference in enumerate(references.get(key, ())):
             if self._is_left_out(reference):
                 continue
-            path = ("ignition", "config", key, index)
+            path: Path = ("ignition", "config", key, index)
             other = self._load_reference(reference, path, config, report)
             if other is None:
                 break

@@ -1,5 +1,9 @@
 """Brings the shim and the loader on the ESP up to those of the running release.
 
+The *chain* is the sequence of programs that boots the machine: optionally the shim, and then the
+loader, systemd-boot. An *SBAT level* revokes old versions of such programs. *PCR 7* is the TPM's
+measurement of Secure Boot, on which the unlocking of an encrypted volume may depend.
+
 These always hold:
 
 - The machine boots after each single file, and so after a power failure.

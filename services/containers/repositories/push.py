@@ -1,4 +1,8 @@
-"""The pre-receive hook (githooks(5)) that builds and deploys a commit."""
+"""The pre-receive hook (githooks(5)) that builds and deploys a commit.
+
+A repository's *record* has its settings, such as the deployed branch. `record.target` is the name
+of the container that runs the built image.
+"""
 
 from __future__ import annotations
 
@@ -94,13 +98,7 @@ def receive(
     builder.build(spec, pusher.origin, fetch, say, new_request_id())
     try:
         say(f"Deploying {record.target}")
-        if deployments.is_in_project(record.target) and store.find(record.target):
-            _check_access(store.get(record.target).container)
-            deploy_service(record.target, tag)
-            container = store.get(record.target).container
-        else:
-            with store.locked(say):
-                container = _deploy(record, tag, say)
+        container = _deploy_to_target(record, tag, say, deploy_service)
         engine.tag(tag, spec.previous)
     finally:
         _remove_unused_images(record)
@@ -146,6 +144,18 @@ def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path)
 
     source.check_out(steps, target, commit, env, download)
     return commit
+
+
+def _deploy_to_target(
+    record: Repository, image: str, say: Progress, deploy_service: ProjectDeployer
+) -> Container:
+    """Deploy through the container's Compose project if it has one, and otherwise directly."""
+    if deployments.is_in_project(record.target) and store.find(record.target):
+        _check_access(store.get(record.target).container)
+        deploy_service(record.target, image)
+        return store.get(record.target).container
+    with store.locked(say):
+        return _deploy(record, image, say)
 
 
 def _deploy(record: Repository, image: str, say: Progress) -> Container:

@@ -1,5 +1,8 @@
 """When a rollout has stalled, and what the machines that it waits for are doing.
 
+A rollout gives a release to a group of machines in *stages*. Each stage has a share of the group,
+and a *soak time* to wait before the next one.
+
 A rollout moves when a machine updates, a stage's soak time runs, or its share of the group grows.
 It has stalled in these cases, and stays so until it moves:
 
@@ -167,8 +170,8 @@ def explain(
             text = f"installed {machine.target}, and {text}"
     elif is_granted and machine.failed_version == machine.target:
         text = f"its update failed: {machine.error_text}"
-    else:
+    elif machine.reason_text and machine.reason != Reason.UP_TO_DATE:
         text = machine.reason_text
-        if not text or machine.reason == Reason.UP_TO_DATE:
-            text = f"{machine.state} since {moment(machine.changed_at)}"
+    else:
+        text = f"{machine.state} since {moment(machine.changed_at)}"
     return AwaitedMachine(machine.id, machine.alias, machine.state, machine.last_seen, text)

@@ -86,7 +86,8 @@ async def revoke_permission(ctx: CommandContext) -> None:
 def _range(ctx: CommandContext, args: Sequence[str]) -> tuple[bytes, bytes]:
     """Return the key and range end of a permission.
 
-    An empty key with `--prefix` or `--from-key` selects all keys.
+    An empty key with `--prefix` or `--from-key` selects all keys. An empty range end means only
+    the key itself, and the range end `ALL_FROM` means all keys from that one on.
     """
     prefix = ctx.invocation.get_bool("prefix")
     from_key = ctx.invocation.get_bool("from-key")
