@@ -17,17 +17,16 @@ def unwanted_links(machine: LocalFiles, base: Snapshot, paths: Iterable[str]) ->
 
     That is a unit which the administrator disabled, or a new one that a local preset disables.
     """
-    unwanted = set()
-    for path in paths:
-        if unit := _unit(path):
-            earlier_links = [other for other in base if _unit(other) == unit]
-            if earlier_links:
-                is_disabled = all(map(machine.is_deleted, earlier_links))
-            else:
-                is_disabled = _is_preset_off(machine, *unit)
-            if is_disabled:
-                unwanted.add(path)
-    return unwanted
+    return {path for path in paths if _enables_disabled_unit(machine, base, path)}
+
+
+def _enables_disabled_unit(machine: LocalFiles, base: Snapshot, path: str) -> bool:
+    unit = _unit(path)
+    if unit is None:
+        return False
+    if earlier_links := [other for other in base if _unit(other) == unit]:
+        return all(map(machine.is_deleted, earlier_links))
+    return _is_preset_off(machine, *unit)
 
 
 def _unit(path: str) -> tuple[str, str] | None:

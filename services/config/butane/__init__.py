@@ -161,11 +161,8 @@ def _version(tree: Any, report: Report) -> tuple[str, str, Version]:
     variant = header["variant"]
     version = header["version"]
     if not variant:
-        is_container_linux = isinstance(tree, dict) and (
-            _CONTAINER_LINUX_KEYS & tree.keys() or _uses_enable_key(tree)
-        )
         kind = ""
-        if is_container_linux:
+        if isinstance(tree, dict) and _is_container_linux_config(tree):
             kind = "this is a Container Linux Config, whose keys have other names; "
         report.error((), f"error parsing variant; must be specified: {kind}{_VARIANT_HINT}")
     elif variant not in schema.VARIANTS:
@@ -186,6 +183,10 @@ def _version(tree: Any, report: Report) -> tuple[str, str, Version]:
     else:
         return variant, version, schema.VARIANTS[variant][version]
     return newest
+
+
+def _is_container_linux_config(tree: Tree) -> bool:
+    return not _CONTAINER_LINUX_KEYS.isdisjoint(tree) or _uses_enable_key(tree)
 
 
 def _uses_enable_key(tree: Tree) -> bool:

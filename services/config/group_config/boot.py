@@ -45,14 +45,18 @@ def restore_files(store: Store, system: System) -> None:
     finally:
         if undo and undo.id != state.id and undo.added:
             system.run(systemctl.unit_command("stop", *undo.added, wait=False), quiet=True)
-        commands = units.reload_commands((*changed, *stale))
-        for command in commands:
-            system.run(command)
-        targets = BOOT_TARGETS if systemctl.command("daemon-reload") in commands else ()
         has_work = state.commands or state.bootcmd or state.addresses
-        names = (*targets, START_UNIT) if has_work else targets
-        if names:
-            system.run(systemctl.command("--no-block", "start", *names))
+        _reload_and_start(system, (*changed, *stale), (START_UNIT,) if has_work else ())
+
+
+def _reload_and_start(system: System, paths: tuple[str, ...], to_start: tuple[str, ...]) -> None:
+    """Reload what reads `paths`, and start units. After a daemon-reload, start the boot targets."""
+    commands = units.reload_commands(paths)
+    for command in commands:
+        system.run(command)
+    targets = BOOT_TARGETS if systemctl.command("daemon-reload") in commands else ()
+    if names := (*targets, *to_start):
+        system.run(systemctl.command("--no-block", "start", *names))
 
 
 def start_units(store: Store, system: System, release_fleet: Callable[[], object]) -> list[str]:

@@ -4,6 +4,8 @@ A Containerfile can name an image in many ways: through variables, in `COPY --fr
 in a base image's `ONBUILD`. podman uses any stored image without a check. So the build starts in a
 store without names, and may not pull. Whenever podman names an image that it lacks, gear checks
 that image and adds it, and the build continues from its cache.
+
+A build has a `Pusher` if a git push to one of gear's repositories has started it.
 """
 
 from __future__ import annotations

@@ -61,11 +61,8 @@ def read(
         if env_files:
             raise Invalid("--env-file is only for Compose files", "list it in EnvironmentFiles")
         wanted = _from_json(text, where, files)
-        for component in wanted.components.values():
-            fields = ", ".join(component.template.settings.host_access)
-            if fields and not host_access:
-                message = f"{where}: container {component.name}: {fields} gives access to the host"
-                raise Invalid(message, file_format.HOST_ACCESS_HINT)
+        if not host_access:
+            _refuse_host_access(wanted, where)
         return Source(replace(wanted, name=name or wanted.name), origin, files.warnings)
     from services.containers.deploy.compose import project  # YAML is slow to load.
 
@@ -81,6 +78,13 @@ def read(
         has_derived_name=found.has_derived_name,
         written_name=found.written_name,
     )
+
+
+def _refuse_host_access(wanted: Description, where: str) -> None:
+    for component in wanted.components.values():
+        if fields := ", ".join(component.template.settings.host_access):
+            message = f"{where}: container {component.name}: {fields} gives access to the host"
+            raise Invalid(message, file_format.HOST_ACCESS_HINT)
 
 
 def origin_of(source: str) -> str:

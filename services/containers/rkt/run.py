@@ -59,22 +59,10 @@ def run(flags: Flags, settings: Settings) -> NoReturn:
 
 
 def _context(given: options.PodOptions, settings: Settings, uuid: str) -> plan.Context:
-    devices = set()
-    for volume in given.volumes.values():
-        try:
-            mode = os.stat(volume.source or "/").st_mode
-        except OSError as error:
-            raise StrakeError(
-                f"cannot use {volume.source} for the volume {volume.name}: {error.strerror}",
-                "create it first",
-            ) from None
-        if stat.S_ISBLK(mode) or stat.S_ISCHR(mode):
-            devices.add(volume.source)
+    devices = {volume.source for volume in given.volumes.values() if _is_device(volume)}
     from_file: dict[str, str] = {}
     for path in given.flags.all("set-env-file"):
-        lines = (line.lstrip() for line in textfile.read(Path(path)).split("\n"))
-        assignments = [line for line in lines if line and not line.startswith(("#", ";"))]
-        from_file |= options.variables(path, assignments)
+        from_file |= _read_variables(path)
     return plan.Context(
         uuid,
         directory=settings.data / "pods" / uuid,
@@ -85,6 +73,24 @@ def _context(given: options.PodOptions, settings: Settings, uuid: str) -> plan.C
         has_sockets=bool(engine.passed_sockets()),
         has_terminal=os.isatty(0),
     )
+
+
+def _is_device(volume: options.Volume) -> bool:
+    """Return whether a volume's source is a device. Raises StrakeError if it is missing."""
+    try:
+        mode = os.stat(volume.source or "/").st_mode
+    except OSError as error:
+        raise StrakeError(
+            f"cannot use {volume.source} for the volume {volume.name}: {error.strerror}",
+            "create it first",
+        ) from None
+    return stat.S_ISBLK(mode) or stat.S_ISCHR(mode)
+
+
+def _read_variables(path: str) -> dict[str, str]:
+    lines = (line.lstrip() for line in textfile.read(Path(path)).split("\n"))
+    assignments = [line for line in lines if line and not line.startswith(("#", ";"))]
+    return options.variables(path, assignments)
 
 
 def _original_environment() -> dict[str, str]:

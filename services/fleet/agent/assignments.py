@@ -62,23 +62,26 @@ class Assignments:
 
     def _update(self, items: Sequence[Item]) -> None:
         for item in items:
-            name = _unit_name(item)
-            before = self.by_name.pop(name, None)
-            if before is None or item.value is None or item.revision != before.revision:
-                is_new_or_gone = before is None or item.value is None
-                self._on_change(name, is_new_or_gone)
-            if item.value is None:
-                continue
-            assignment = changes.decode_assignment(item.value)
-            unit = before.unit if before else Unit(name, "")
-            reason = changes.load(item.value).get("reason", "")
-            self.by_name[name] = AssignedUnit(unit, assignment, item.revision, reason)
-            if assignment.desired is not JobState.INACTIVE and unit.hash != assignment.hash:
-                self._unfetched.add(name)
+            self._apply(item)
         if self._unfetched:
             self._fetch_needed.set()
         else:
             self._ready()
+
+    def _apply(self, item: Item) -> None:
+        name = _unit_name(item)
+        before = self.by_name.pop(name, None)
+        if before is None or item.value is None or item.revision != before.revision:
+            is_new_or_gone = before is None or item.value is None
+            self._on_change(name, is_new_or_gone)
+        if item.value is None:
+            return
+        assignment = changes.decode_assignment(item.value)
+        unit = before.unit if before else Unit(name, "")
+        reason = changes.load(item.value).get("reason", "")
+        self.by_name[name] = AssignedUnit(unit, assignment, item.revision, reason)
+        if assignment.desired is not JobState.INACTIVE and unit.hash != assignment.hash:
+            self._unfetched.add(name)
 
     async def _fetch_units(self) -> None:
         """Fetch the contents of newly assigned units, in batches."""

@@ -83,14 +83,20 @@ def scan(text: str, source: bool = False) -> Iterator[tuple[int, Option]]:
             )
         else:
             number = lines.number
-            name, equals, first = line.partition("=")
-            if not equals or not name.strip(_WHITESPACE):
-                raise UnitError(
-                    f"{_excerpt(line)} is not a valid option",
-                    "write NAME=VALUE, continue a line with \\, or start a comment with #",
-                    number,
-                )
-            yield number, Option(section, name.strip(_WHITESPACE), lines.value(first))
+            name, first = _split_option(line, number)
+            yield number, Option(section, name, lines.value(first))
+
+
+def _split_option(line: str, number: int) -> tuple[str, str]:
+    """Return an option's name, and the first line of its value."""
+    name, equals, first = line.partition("=")
+    if not equals or not name.strip(_WHITESPACE):
+        raise UnitError(
+            f"{_excerpt(line)} is not a valid option",
+            "write NAME=VALUE, continue a line with \\, or start a comment with #",
+            number,
+        )
+    return name.strip(_WHITESPACE), first
 
 
 def _section(line: str, number: int) -> str:
