@@ -79,16 +79,20 @@ def release_sources(release: Release, manifest: Manifest) -> dict[str, tuple[Pat
         if not path.is_file():
             raise ManifestError(f"{path} is missing", "the manifest lists it")
         found[artifact.name] = (path, artifact.sha256, artifact.size)
-    extra = {path.name for path in release.directory.iterdir()} - found.keys() - {MANIFEST}
-    if release.statements and release.statements.parent == release.directory:
-        extra.discard(release.statements.name)
-    if extra:
-        raise ManifestError(f"{release.directory / min(extra)} is not in the manifest")
+    _refuse_unlisted_files(release, found)
     for path in sorted(release.statements.iterdir()) if release.statements else ():
         if path.name in found or path.name == MANIFEST or not is_file_name(path.name):
             raise ManifestError(f"{path}: a statement cannot have this name")
         found[path.name] = (path, sha256_of(path), path.stat().st_size)
     return found
+
+
+def _refuse_unlisted_files(release: Release, listed: Collection[str]) -> None:
+    extra = {path.name for path in release.directory.iterdir()} - {*listed, MANIFEST}
+    if release.statements and release.statements.parent == release.directory:
+        extra.discard(release.statements.name)
+    if extra:
+        raise ManifestError(f"{release.directory / min(extra)} is not in the manifest")
 
 
 def offer_of(manifest: Manifest, now: datetime.datetime) -> Offer:

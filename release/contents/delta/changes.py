@@ -1,4 +1,7 @@
-"""Pair each file of the new release with the old file that serves as its patch base."""
+"""Pair each file of the new release with the old file that serves as its patch base.
+
+Python bytecode is an exception: a machine can compile it from the new source. See `prepare`.
+"""
 
 from __future__ import annotations
 
@@ -132,10 +135,12 @@ def _compilable(files: Iterable[File]) -> list[tuple[File, File]]:
     by_path = {file.path: file for file in files}
     pairs = []
     for code in by_path.values():
-        if code.old != code.new and (name := _BYTE_CODE.fullmatch(code.path)):
-            source = by_path.get(f"{name[1]}/{name[2]}.py")
-            if source and len(source.new) <= bytecode.MAX_SOURCE_SIZE:
-                pairs.append((source, code))
+        if code.old == code.new:
+            continue
+        name = _BYTE_CODE.fullmatch(code.path)
+        source = by_path.get(f"{name[1]}/{name[2]}.py") if name else None
+        if source and len(source.new) <= bytecode.MAX_SOURCE_SIZE:
+            pairs.append((source, code))
     running_totals = accumulate(len(source.new) for source, _ in pairs)
     return [
         pair

@@ -94,10 +94,14 @@ def _name_virtual_links(links: dict[str, Link]) -> None:
             link_values.interface_name(link.name)
         except ValueError:
             if link.kind:
-                # The first free one of bond0, bond1, …, or of vlan7, vlan8, … for the VLAN ID 7.
-                first = int(link.device_options.get("VLAN.Id", 0))
-                names = (f"{link.kind}{first + index}" for index in range(len(taken) + 1))
-                link.name = next(name for name in names if name not in taken)
+                link.name = _free_name(link, taken)
                 taken.add(link.name)
     for link in links.values():
         link.members = tuple(links[name].name if name in links else name for name in link.members)
+
+
+def _free_name(link: Link, taken: set[str]) -> str:
+    """Return the first free one of bond0, bond1, …, or of vlan7, vlan8, … for the VLAN ID 7."""
+    first = int(link.device_options.get("VLAN.Id", 0))
+    names = (f"{link.kind}{first + index}" for index in range(len(taken) + 1))
+    return next(name for name in names if name not in taken)

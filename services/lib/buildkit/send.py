@@ -93,12 +93,7 @@ class _Sender:
             if status.st_nlink > 1:
                 first = self._first_links.setdefault((status.st_dev, status.st_ino), info.path)
                 info.link = b"" if first == info.path else first
-        try:
-            for name in os.listxattr(entry.path, follow_symlinks=False):
-                with suppress(OSError, UnicodeError):
-                    info.xattrs[name] = os.getxattr(entry.path, name, follow_symlinks=False)
-        except OSError:
-            pass  # The file system has no extended attributes.
+        _add_extended_attributes(packet, entry.path)
         return packet
 
     async def _answer(self) -> None:
@@ -127,3 +122,10 @@ class _Sender:
         finally:
             os.close(file)
         await self._send(Packet(type=Packet.DATA, id=number))
+
+
+def _add_extended_attributes(packet: Packet, path: str) -> None:
+    with suppress(OSError):  # The file system may have none.
+        for name in os.listxattr(path, follow_symlinks=False):
+            with suppress(OSError, UnicodeError):
+                packet.stat.xattrs[name] = os.getxattr(path, name, follow_symlinks=False)

@@ -1,4 +1,7 @@
-"""Hold a release back until enough of the owner's rebuilders have reproduced it."""
+"""Hold a release back until enough of the owner's rebuilders have reproduced it.
+
+A *rebuilder* builds a release again from its source, and signs the digests that it gets.
+"""
 
 from __future__ import annotations
 

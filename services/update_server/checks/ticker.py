@@ -178,12 +178,7 @@ class Ticker:
             unlocked.earlier = await rollouts.latest_of(
                 conn, group, _wanted_earlier(unlocked, counts)
             )
-        # Count the machines of each rollout that is unfinished, or that some machine still needs.
-        counted = []
-        for candidate in filter(None, (*unlocked.earlier.values(), rollout)):
-            group_count = machine_counts.of_group(candidate, counts)
-            if candidate.state in _COUNTED or machine_counts.is_wanted(candidate, group_count):
-                counted.append((group_count, await self._snapshot(unlocked, candidate)))
+        counted = await self._count_rollouts(unlocked, counts)
         has_updating_machines = any(count.state in lifecycle.MAY_FALL_SILENT for count in counts)
         silent_since = self._silent_since(group) if has_updating_machines else None
         before = unlocked.rollout, dict(unlocked.earlier)
@@ -212,6 +207,17 @@ class Ticker:
             await alarms.announce(conn, locked.group, state.group)
             if locked.rollout:
                 await rollouts.announce_stall(conn, state, locked.rollout, now)
+
+    async def _count_rollouts(
+        self, state: GroupState, counts: list[StateCount]
+    ) -> list[tuple[GroupCount, Snapshot]]:
+        """Count the machines of each rollout that is unfinished, or that a machine still needs."""
+        counted = []
+        for rollout in filter(None, (*state.earlier.values(), state.rollout)):
+            group_count = machine_counts.of_group(rollout, counts)
+            if rollout.state in _COUNTED or machine_counts.is_wanted(rollout, group_count):
+                counted.append((group_count, await self._snapshot(state, rollout)))
+        return counted
 
     async def _watch_versions(self, state: GroupState, counts: list[StateCount]) -> None:
         """Bring the alarms of `state.group` up to date.
