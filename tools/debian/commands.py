@@ -334,13 +334,8 @@ def check(
         MirrorError: no mirror is configured or reachable.
         LockError: a lock file or package list is malformed.
     """
-    stale: list[str] = []
     files = package_list_paths(root, names)
-    for wanted in files:
-        for arch in architectures_of(wanted):
-            locked = locks.load(lock_file_of(wanted, arch))
-            edited = package_lists.load(wanted, arch).stale(locked.wanted)
-            stale += (name if arch == NATIVE else f"{name} ({arch})" for name in edited)
+    stale = _edited_sets(files)
     choice = mirrors.choose_preferred(store, env)
     if not any(isinstance(mirror, source_order.ContentMirror) for mirror in choice.mirrors):
         # Debian's mirrors soon drop the packages of a snapshot, and locking again would not help.
@@ -349,6 +344,17 @@ def check(
     transport = Transport(settings.network(store, env))
     gone = fetch.not_on_mirrors(packages, choice, transport, progress)
     return CheckResult(len(packages), gone, tuple(stale), choice.origin)
+
+
+def _edited_sets(package_list_files: Iterable[Path]) -> list[str]:
+    """Return the names of the sets that were edited after they were locked."""
+    stale: list[str] = []
+    for wanted in package_list_files:
+        for arch in architectures_of(wanted):
+            locked = locks.load(lock_file_of(wanted, arch))
+            edited = package_lists.load(wanted, arch).stale(locked.wanted)
+            stale += (name if arch == NATIVE else f"{name} ({arch})" for name in edited)
+    return stale
 
 
 def sync(

@@ -1,7 +1,7 @@
 """The pipelines of a brand, in terms that both platforms have. This module does no I/O.
 
 The platforms are GitHub Actions and GitLab CI/CD. A pipeline such as `cut` has one job for each
-channel, because each channel has its own key.
+channel, because each channel has its own key. A job's `Identity` lists its signing keys.
 """
 
 import re
@@ -372,16 +372,7 @@ class _Jobs:
                 "with --s3-secrets, AWS KMS would be sent the access keys of the bucket",
                 "keep the bucket in AWS too, or the keys in another service",
             )
-        used = {
-            "vault": identity.keys_in(VAULT),
-            "aws": identity.keys_in(AWS),
-            "sigstore": identity.is_keyless,
-        }
-        # The job logs in to the services that hold its keys, and to the cloud of the bucket. With
-        # `s3_secrets`, it has access keys for the bucket instead.
-        cloud = "" if settings.s3_secrets else settings.cloud
-        key_logins = [login for login, is_used in used.items() if is_used]
-        logins = tuple(dict.fromkeys(filter(None, (*key_logins, cloud))))
+        logins = _logins(settings, identity)
         variables = [variable for login in logins for variable in _VARIABLES.get(login, ())]
         optional = [*_NETWORK_SETTINGS, *_MIRROR_SETTINGS, *_FEED_SETTINGS]
         optional += (setting for login in logins for setting in _LOGIN_SETTINGS.get(login, ()))
@@ -404,6 +395,21 @@ class _Jobs:
             variables=(*variables, *(_S3_VARIABLES if settings.s3_secrets else ())),
             secrets=(*identity.secrets, *(_S3_SECRETS if settings.s3_secrets else ())),
         )
+
+
+def _logins(settings: Settings, identity: Identity) -> tuple[str, ...]:
+    """Return the services that hold a job's keys, and the cloud of the bucket.
+
+    With `s3_secrets`, the job has access keys for the bucket instead.
+    """
+    used = {
+        "vault": identity.keys_in(VAULT),
+        "aws": identity.keys_in(AWS),
+        "sigstore": identity.is_keyless,
+    }
+    cloud = "" if settings.s3_secrets else settings.cloud
+    key_logins = [login for login, is_used in used.items() if is_used]
+    return tuple(dict.fromkeys(filter(None, (*key_logins, cloud))))
 
 
 def _preparation(identity: Identity | None, *, builds: bool) -> Iterator[str]:

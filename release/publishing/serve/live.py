@@ -66,19 +66,22 @@ def render_page(
     for entry in (entry for releases in site.entries.values() for entry in releases):
         if path == f"/{release_path(entry.channel, entry.version)}":
             return page.release(site, entry)
-    for before, after in _pairs(site, path):
-        found = _compare(targets, before, after, settings.read)
-        return page.comparison(settings.theme, before, after, found) if found else None
-    return None
+    pair = _compared_pair(site, path)
+    if pair is None:
+        return None
+    before, after = pair
+    found = _compare(targets, before, after, settings.read)
+    return page.comparison(settings.theme, before, after, found) if found else None
 
 
-def _pairs(site: Site, path: str) -> Iterator[tuple[Entry, Entry]]:
-    """Yield the pair of releases that a URL path compares. They need not be consecutive."""
+def _compared_pair(site: Site, path: str) -> tuple[Entry, Entry] | None:
+    """Return the pair of releases that a URL path compares. They need not be consecutive."""
     for releases in site.entries.values():
         for after in releases:
             for before in releases:
                 if path == f"/{changes_path(after.channel, before.version, after.version)}":
-                    yield before, after
+                    return before, after
+    return None
 
 
 def _site(directory: Path, verification: Verification, settings: PageSettings, url: str) -> Site:
@@ -175,9 +178,8 @@ def _signature_status(verification: Verification) -> SignatureStatus:
     test_keys_note = "signed with test keys, which are public"
     if problems:
         count = counted(len(problems), "problem")
-        return SignatureStatus(
-            f"{count}{f'; {test_keys_note}' if report.test_keys else ''}", "bad", problems
-        )
+        text = f"{count}; {test_keys_note}" if report.test_keys else count
+        return SignatureStatus(text, "bad", problems)
     if report.test_keys:
         return SignatureStatus(
             f"For testing only: the repository is intact, but is {test_keys_note}.", "bad"

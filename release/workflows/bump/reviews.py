@@ -2,6 +2,9 @@
 
 The file says for each package what takes the place of its scripts. Packages without scripts are
 added, and those that are gone are removed. A script that nobody has read yet stops the update.
+
+The file lists a package under `no_script`, under `routine` or in `[replaced]`. The last two count
+as reviewed.
 """
 
 import re
@@ -37,12 +40,7 @@ def updated(
         groups = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise BumpError(f"{FILE}: {error}", "correct the file") from error
-    packages = {
-        package.name: package
-        for lock in reversed(locks)
-        for package in lock.packages
-        if _SETS.intersection(package.sets) and not _KERNEL.fullmatch(package.name)
-    }
+    packages = _packages_to_review(locks)
     reviewed = {*groups.get("routine", ()), *groups.get("replaced", ())}
     still_without_scripts = set(groups.get("no_script", ())).difference(changed)
     unread = [
@@ -67,6 +65,15 @@ def updated(
         # Remove its line, such as `"libc-bin" = "TEXT"`, from the table [replaced].
         text = re.sub(rf'(?m)^"?{re.escape(name)}"? *= *".*"\n?', "", text)
     return text
+
+
+def _packages_to_review(locks: Sequence[Lock]) -> dict[str, LockedPackage]:
+    return {
+        package.name: package
+        for lock in reversed(locks)
+        for package in lock.packages
+        if _SETS.intersection(package.sets) and not _KERNEL.fullmatch(package.name)
+    }
 
 
 def _with_list(text: str, key: str, names: Collection[str]) -> str:

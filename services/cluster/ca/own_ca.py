@@ -99,14 +99,7 @@ def _check(chain: list[x509.Certificate], now: float, levels_below: int) -> None
     for depth, certificate in enumerate(chain, start=levels_below):
         name = certificate.subject.rfc4514_string()
         constraints = pki.extension(certificate, x509.BasicConstraints)
-        usage = pki.extension(certificate, x509.KeyUsage)
-        # A version 1 certificate has no extensions, and counts as a CA if it is self-signed.
-        old_root = (
-            certificate.version is x509.Version.v1 and certificate.issuer == certificate.subject
-        )
-        is_ca = old_root or (constraints and constraints.ca)
-        may_sign = not usage or usage.key_cert_sign
-        if not (is_ca and may_sign):
+        if not _may_sign_certificates(certificate, constraints):
             raise PkiError(
                 f"the certificate of {name} may not sign certificates",
                 "a CA needs basicConstraints=CA:TRUE, and keyCertSign if it has a key usage",
@@ -121,3 +114,13 @@ def _check(chain: list[x509.Certificate], now: float, levels_below: int) -> None
                 f"the path length of {name} allows no CA for the cluster below it",
                 "use a CA that does, or pass --ca-dedicated if this one serves only this cluster",
             )
+
+
+def _may_sign_certificates(
+    certificate: x509.Certificate, constraints: x509.BasicConstraints | None
+) -> bool:
+    usage = pki.extension(certificate, x509.KeyUsage)
+    # A version 1 certificate has no extensions, and counts as a CA if it is self-signed.
+    old_root = certificate.version is x509.Version.v1 and certificate.issuer == certificate.subject
+    is_ca = old_root or bool(constraints and constraints.ca)
+    return is_ca and (not usage or usage.key_cert_sign)

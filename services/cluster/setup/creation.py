@@ -1,5 +1,7 @@
 """The files of a new cluster: its configs, and its administrator's credentials.
 
+A *member* is a machine that runs etcd, and a *worker* joins the cluster with a token.
+
 The members' config carries a `MemberSeed`, which has the cluster's settings and its CA. The seed's
 `Bootstrap` is what the members store in etcd when the cluster first starts, such as the hash of the
 first join token.

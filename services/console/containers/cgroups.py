@@ -51,12 +51,7 @@ def usage(unit: Path | None) -> Usage | None:
     if unit is None or not _counters(unit / "cgroup.events").get("populated"):
         return None
     levels = [unit, *(child for child in _children(unit) if _is_container(child))]
-    slices = [parent for parent in unit.parents if parent.suffix == ".slice"]
-    slice_limits = {cgroup.name: _number(cgroup / "memory.max") for cgroup in slices}
-    lowest_limit = _lowest(slice_limits.values())
-    lowest_slice = None
-    if lowest_limit:
-        lowest_slice = next(name for name, limit in slice_limits.items() if limit == lowest_limit)
+    lowest_slice, lowest_limit = _tightest_slice(unit)
     current = _number(unit / "memory.current")
     stat = _counters(unit / "memory.stat")
     cache = stat.get("active_file", 0) + stat.get("inactive_file", 0)
@@ -72,6 +67,16 @@ def usage(unit: Path | None) -> Usage | None:
         slice=lowest_slice,
         slice_memory=lowest_limit,
     )
+
+
+def _tightest_slice(unit: Path) -> tuple[str | None, int | None]:
+    """Return the name of the enclosing slice with the lowest memory limit, and that limit."""
+    slices = [parent for parent in unit.parents if parent.suffix == ".slice"]
+    limits = {cgroup.name: _number(cgroup / "memory.max") for cgroup in slices}
+    lowest = _lowest(limits.values())
+    if not lowest:
+        return None, lowest
+    return next(name for name, limit in limits.items() if limit == lowest), lowest
 
 
 def _is_container(cgroup: Path) -> bool:

@@ -129,8 +129,7 @@ def _clone(location: str, ref: str, steps: Steps, target: Path) -> str:
         try:
             steps.run(f"cloning {shown}", [*argv, target], env=env)
         except StepFailed as error:
-            hint = next((hint for pattern, hint in _HINTS if re.search(pattern, error.message)), "")
-            raise StepFailed(error.message, hint) from None
+            raise StepFailed(error.message, _hint_for(error.message)) from None
 
     try:
         clone(*([] if ref else ["--depth=1"]))
@@ -151,6 +150,10 @@ def _clone(location: str, ref: str, steps: Steps, target: Path) -> str:
         raise Invalid(f"{shown} has no commit on its default branch", "name a branch with --ref")
     check_out(steps, target, commit, env)
     return commit
+
+
+def _hint_for(message: str) -> str:
+    return next((hint for pattern, hint in _HINTS if re.search(pattern, message)), "")
 
 
 def resolve(repository: Path, names: Sequence[str]) -> str:

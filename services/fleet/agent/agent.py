@@ -1,5 +1,8 @@
 """The agent loop: renew the machine's lease, watch its assignments, apply them and report states.
 
+The *registry* is fleet's data in etcd. An *assignment* is the scheduler's order that this machine
+have a unit. The agent *releases* a unit that it has unloaded by deleting that assignment.
+
 The pure function `reconcile` decides on the steps for each unit.
 
 While the registry is unreachable or the lease may have expired, units are left unchanged. The
@@ -321,27 +324,32 @@ class Agent:
         machine = self._describe()
         alive = self._lease and await self._store.renew(self._lease)
         if not alive:
-            duplicate = self._clone_address(await self._registry.find_duplicate(machine))
-            self.join_error = (
-                f"machine ID {machine.id} is already in use by {duplicate}" if duplicate else ""
-            )
-            if duplicate:
-                raise StoreError(self.join_error, "give each machine its own /etc/machine-id")
+            await self._require_unique_id(machine)
             self._is_in_sync = False  # The units may have been reassigned to other machines.
             self._lease = await self._store.grant(self._ttl)
             self._reported.clear()
         if register or not alive or machine != self._registered:
-            await self._registry.join(machine, self._lease)
-            self._registered = machine
-            if self._last_address:
-                self._last_address.save(machine.address)
-            if self.leases.current != self._lease:
-                self.leases.begin(self._lease)
+            await self._register(machine)
         if self._time_to_cut_off() <= 0:
             # The `CutOff=stop` units were stopped for the old expiry, and may now run again.
             self._wakeup.set()
         self._expires = max(self._expires, sent_at + self._ttl)
         self._record.lease = self._expires
+
+    async def _require_unique_id(self, machine: FleetMachine) -> None:
+        duplicate = self._clone_address(await self._registry.find_duplicate(machine))
+        if duplicate:
+            self.join_error = f"machine ID {machine.id} is already in use by {duplicate}"
+            raise StoreError(self.join_error, "give each machine its own /etc/machine-id")
+        self.join_error = ""
+
+    async def _register(self, machine: FleetMachine) -> None:
+        await self._registry.join(machine, self._lease)
+        self._registered = machine
+        if self._last_address:
+            self._last_address.save(machine.address)
+        if self.leases.current != self._lease:
+            self.leases.begin(self._lease)
 
     def _clone_address(self, address: str) -> str:
         """Return `address` if another machine there uses this machine's ID, or else "".

@@ -93,11 +93,11 @@ def read(path: Path) -> Access:
     """Parse an access file. Raises AccessError."""
     access = Access(Role.NONE)
     anyone = Role.NONE
+    roles = {role.name.lower(): role for role in Role if role is not Role.NONE}
     for line_number, line in enumerate(textfile.read(path, AccessError).splitlines(), 1):
         fields = line.partition("#")[0].split()
         if not fields:
             continue
-        roles = {role.name.lower(): role for role in Role if role is not Role.NONE}
         role = roles.get(fields[0].lower())
         kind = fields[1].lower() if len(fields) > 1 else ""
         if role is None or len(fields) != _FIELD_COUNTS.get(kind):

@@ -1,4 +1,8 @@
-"""Observe containers as workloads, from the `inspect` of podman or Docker Engine."""
+"""Observe containers as workloads, from the `inspect` of podman or Docker Engine.
+
+A container *has a policy* if its restart policy is `always` or `unless-stopped`. It *has a unit* if
+its label PODMAN_SYSTEMD_UNIT names one.
+"""
 
 from __future__ import annotations
 

@@ -37,14 +37,18 @@ def run(main: Coroutine[Any, Any, T]) -> T:
         try:
             return await main
         finally:
-            while left := [
-                task
-                for task in asyncio.all_tasks() - {asyncio.current_task()}
-                if getattr(task.get_coro(), "__qualname__", "") != _PIPE_CONNECTOR
-            ]:
+            while left := _other_tasks():
                 await cancel(*left)
 
     return asyncio.run(owner())
+
+
+def _other_tasks() -> list[asyncio.Task[Any]]:
+    return [
+        task
+        for task in asyncio.all_tasks() - {asyncio.current_task()}
+        if getattr(task.get_coro(), "__qualname__", "") != _PIPE_CONNECTOR
+    ]
 
 
 async def cancel(*tasks: asyncio.Future[Any] | None) -> None:

@@ -1,5 +1,8 @@
 """Run one action: stage its inputs, run its command, and store its outputs.
 
+An *action* is the unit of work of the Remote Execution API: a command and its *input root*, a tree
+of files. Both are stored as blobs, and are named by their digests.
+
 The command sees its input root, the worker's lasting cache directory, and the host's programs and
 libraries, which are read-only. It sees neither the storage nor the worker's credentials.
 """
@@ -105,14 +108,7 @@ class Runner:
     def _stage(self, digest: pb.Digest, path: Path) -> None:
         """Create a directory from its digest. Files are copied, so an action cannot harm a blob."""
         directory = self._load(digest, pb.Directory)
-        names = [node.name for node in directory.files]
-        names += (node.name for node in directory.directories)
-        names += (node.name for node in directory.symlinks)
-        for name in names:
-            if name in ("", ".", "..") or "/" in name or "\0" in name:
-                raise InvalidRequest(f"{name!r} is not a file name")
-        if len(set(names)) < len(names):
-            raise InvalidRequest(f"the directory {digest.hash} has two entries with one name")
+        _check_names(directory, digest)
         path.mkdir()
         for file in directory.files:
             with (path / file.name).open("xb") as target:
@@ -203,6 +199,17 @@ def _check_platform(properties: Iterable[pb.Property]) -> None:
             raise InvalidRequest(
                 f"this worker lacks the platform property {wanted.name}={wanted.value}"
             )
+
+
+def _check_names(directory: pb.Directory, digest: pb.Digest) -> None:
+    names = [node.name for node in directory.files]
+    names += (node.name for node in directory.directories)
+    names += (node.name for node in directory.symlinks)
+    for name in names:
+        if name in ("", ".", "..") or "/" in name or "\0" in name:
+            raise InvalidRequest(f"{name!r} is not a file name")
+    if len(set(names)) < len(names):
+        raise InvalidRequest(f"the directory {digest.hash} has two entries with one name")
 
 
 def _relative(name: str) -> str:
