@@ -193,6 +193,15 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
+def _update_lock(lock: Path, text: str, *, check: bool) -> bool:
+    """Return whether a lock had this text already. Write it unless `check` is set."""
+    if lock.is_file() and lock.read_text() == text:
+        return True
+    if not check:
+        lock.write_text(text)
+    return False
+
+
 def _update_licences(resolver: Resolver, directory: Path, *, check: bool) -> bool:
     """Return whether licences.toml matched the locks. Update it unless `check` is set."""
     path = directory / wheel_licences.FILE
@@ -224,11 +233,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         resolver = Resolver(Path(work))
         for requirements in requirement_files:
             lock = requirements.with_suffix(".lock")
-            text = resolver.resolve(requirements)
-            if not lock.is_file() or lock.read_text() != text:
+            if not _update_lock(lock, resolver.resolve(requirements), check=arguments.check):
                 stale.append(lock.name)
-                if not arguments.check:
-                    lock.write_text(text)
         if not _update_licences(resolver, directory, check=arguments.check):
             stale.append(wheel_licences.FILE)
     for name in stale:

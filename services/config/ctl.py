@@ -119,9 +119,7 @@ def check(
     whose record of wiped disks can be read.
     """
     parsed = read(data, context, _fetch, files)
-    decoded = userdata.decode(data)
-    texts = (decoded.text, *(part.text for part in decoded.parts))
-    source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
+    source = _searched_text(data)
     if parsed.desired is None:
         return CheckResult(None, _of_rejected(parsed, machine, source))
     used_wipes = wipes.load_for(parsed.desired, root) if root else None
@@ -135,6 +133,12 @@ def check(
         findings.append(Finding(Level.WARNING, 1, f"{text}, so a machine applies nothing"))
     findings.sort(key=lambda finding: finding.line)
     return CheckResult(parsed.desired, tuple(findings), "" if prediction.rejected else summary)
+
+
+def _searched_text(data: bytes) -> str:
+    decoded = userdata.decode(data)
+    texts = (decoded.text, *(part.text for part in decoded.parts))
+    return "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
 
 
 def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple[Finding, ...]:
@@ -193,8 +197,9 @@ def _check(args: argparse.Namespace) -> int:
     root = Path("/") if os.geteuid() == 0 and not args.for_install else None
     result = check(read_file(args.file), machine, context, root=root)
     planned = changes(result.desired, root) if args.dry_run and result.desired else ()
-    if result.desired and not result.summary and planned:
-        refusals = (line for line in planned if line.startswith("refused: "))
+    refusals = [line for line in planned if line.startswith("refused: ")]
+    is_rejected = not result.summary
+    if planned and is_rejected:
         planned = (*refusals, "nothing would be changed")
     if args.json:
         output = result.as_json(contents=args.show_contents)
@@ -203,8 +208,7 @@ def _check(args: argparse.Namespace) -> int:
         print(json.dumps(output, indent=1))
     else:
         print(*result.lines(), *(f"  {line}" for line in planned), sep="\n")
-    is_refused = any(line.startswith("refused: ") for line in planned)
-    return 1 if is_refused else result.exit_status
+    return 1 if refusals else result.exit_status
 
 
 def status_json(report: Report, warnings: Sequence[str], failing: dict[str, str]) -> dict[str, Any]:

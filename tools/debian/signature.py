@@ -75,6 +75,10 @@ def dearmour(path: Path) -> bytes:
         raise SignatureError(f"{path} is not an armoured public key") from error
 
 
+def _key_ids(status: Sequence[Sequence[str]], keyword: str) -> set[str]:
+    return {line[1] for line in status if line and line[0] == keyword}
+
+
 def _check_status(status: Sequence[Sequence[str]], what: str, keys: Path) -> None:
     """Raise SignatureError unless gpgv has reported a good signature and no bad one.
 
@@ -83,7 +87,7 @@ def _check_status(status: Sequence[Sequence[str]], what: str, keys: Path) -> Non
     of the pinned keys, for messages.
     """
     keywords = {line[0] for line in status if line}
-    signers = [line[1] for line in status if line and line[0] == "VALIDSIG"]
+    signers = _key_ids(status, "VALIDSIG")
     if keywords & {"BADSIG", "NODATA", "UNEXPECTED"} or not keywords:
         raise SignatureError(
             f"{what}: the signature does not match the content",
@@ -91,7 +95,7 @@ def _check_status(status: Sequence[Sequence[str]], what: str, keys: Path) -> Non
         )
     expired = keywords & {"EXPKEYSIG", "REVKEYSIG", "EXPSIG"}
     if not signers or "GOODSIG" not in keywords:
-        unknown = sorted({line[1] for line in status if line and line[0] == "NO_PUBKEY"})
+        unknown = sorted(_key_ids(status, "NO_PUBKEY"))
         why = "by an expired or revoked key" if expired else f"by {', '.join(unknown) or 'nobody'}"
         raise SignatureError(
             f"{what}: signed {why}, not by a key in {keys}",

@@ -72,11 +72,7 @@ def difference(
         if not is_wanted or is_documentation or is_left_out:
             continue
         node = replace(node, origin=node.origin or SCRIPTS, path=_unit_path(node, after))
-        user = user_names.get(node.uid)
-        group = group_names.get(node.gid)
-        # The names replace the IDs, which become 0. If either ID has no name, both IDs are kept.
-        if user and group:
-            node = replace(node, uid=0, gid=0, owner=(user, group))
+        node = _with_named_owner(node, user_names, group_names)
         nodes[node.path] = _without_contents_of_logs(node)
     known_users = _rows(before, "etc/passwd")
     known_groups = _rows(before, "etc/group")
@@ -135,6 +131,13 @@ def _unit_path(node: Node, tree: Mapping[str, Node]) -> str:
     if found and node.kind is Kind.FILE and f"usr/lib/{found['below_etc']}" not in tree:
         return f"usr/lib/{found['below_etc']}"
     return node.path
+
+
+def _with_named_owner(node: Node, users: Mapping[int, str], groups: Mapping[int, str]) -> Node:
+    """Record the owner by name, with IDs of 0. If either ID has no name, keep both IDs."""
+    user = users.get(node.uid)
+    group = groups.get(node.gid)
+    return replace(node, uid=0, gid=0, owner=(user, group)) if user and group else node
 
 
 def _without_contents_of_logs(node: Node) -> Node:

@@ -134,8 +134,9 @@ def plan(
         kept = _kept_back(current_holds, scope, built)
         # `stays` tells whether a package keeps its locked version.
         if only:
-            _refuse_held(kept, {*named, *also_required})
-            stays = _all_but({*named, *also_required})
+            moving = {*named, *also_required}
+            _refuse_held(kept, moving)
+            stays = _all_but(moving)
         else:
             stays = kept.__contains__
             kept_back += (str(entry) for entry in kept.values() if entry.update and scope.is_used)

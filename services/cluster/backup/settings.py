@@ -40,15 +40,7 @@ def check(schedule: Schedule) -> None:
     if destination.startswith("/"):
         _check_credentials(credentials, required=(), optional=())
     elif destination.startswith("s3://"):
-        if not _BUCKET.fullmatch(destination.split("/")[2]):
-            raise ScheduleError("the destination has no valid name of a bucket", _FORMS)
-        _check_credentials(
-            credentials, required=(s3.KEY_ID, s3.SECRET), optional=(s3.REGION, s3.ENDPOINT)
-        )
-        if not re.fullmatch(r"[\w-]*", credentials.get(s3.REGION, ""), re.ASCII):
-            raise ScheduleError(f"{s3.REGION} is not the name of a region")
-        if s3.ENDPOINT in credentials:
-            _check_url(credentials[s3.ENDPOINT], s3.ENDPOINT)
+        _check_bucket(destination, credentials)
     else:
         _check_url(destination, "the destination")
         # A web server gets either no login or a complete one.
@@ -61,6 +53,18 @@ def check(schedule: Schedule) -> None:
             "the key of the cluster's CA would cross the network unencrypted",
             "use https://, or encrypt the backups",
         )
+
+
+def _check_bucket(destination: str, credentials: Mapping[str, str]) -> None:
+    if not _BUCKET.fullmatch(destination.split("/")[2]):
+        raise ScheduleError("the destination has no valid name of a bucket", _FORMS)
+    _check_credentials(
+        credentials, required=(s3.KEY_ID, s3.SECRET), optional=(s3.REGION, s3.ENDPOINT)
+    )
+    if not re.fullmatch(r"[\w-]*", credentials.get(s3.REGION, ""), re.ASCII):
+        raise ScheduleError(f"{s3.REGION} is not the name of a region")
+    if s3.ENDPOINT in credentials:
+        _check_url(credentials[s3.ENDPOINT], s3.ENDPOINT)
 
 
 def _check_url(text: str, what: str) -> None:

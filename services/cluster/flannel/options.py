@@ -155,12 +155,7 @@ def parse(argv: Sequence[str], variables: Mapping[str, str]) -> tuple[Options, l
         OptionError: a setting is invalid.
     """
     declared = flags.with_variables("FLANNELD_", (*_FLAGS, *_IGNORED))
-    # An empty variable counts as unset. Values are stripped of white space, except the password.
-    given = {
-        name.upper(): value if name.upper() == "FLANNELD_ETCD_PASSWORD" else value.strip()
-        for name, value in variables.items()
-        if name.startswith("FLANNELD_") and value.strip()
-    }
+    given = _flanneld_variables(variables)
     try:
         parsed = flags.parse(argv, declared, flags.Dialect(arguments=False), given)
     except flags.FlagError as error:
@@ -179,3 +174,12 @@ def parse(argv: Sequence[str], variables: Mapping[str, str]) -> tuple[Options, l
     unused = [origin for name, origin in parsed.origins.items() if name in ignored]
     unused += sorted(given.keys() - {flag.variable for flag in declared})
     return options, [f"{where} is not supported, and has no effect" for where in unused]
+
+
+def _flanneld_variables(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return those that are not empty, stripped of white space except for the password."""
+    return {
+        name.upper(): value if name.upper() == "FLANNELD_ETCD_PASSWORD" else value.strip()
+        for name, value in variables.items()
+        if name.startswith("FLANNELD_") and value.strip()
+    }

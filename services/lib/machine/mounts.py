@@ -54,18 +54,24 @@ def mounted(root: Path) -> list[Mounted]:
 
 def configured(root: Path) -> list[Configured]:
     """Return the mounts of fstab and of the owner's enabled mount units."""
-    entries = []
+    entries = [*_fstab_mounts(root), *_unit_mounts(root)]
+    paths = {mount.path for mount in mounted(root)} if entries else set()
+    return [entry._replace(target=_canonical(root, entry.target, paths)) for entry in entries]
+
+
+def _fstab_mounts(root: Path) -> Iterator[Configured]:
     for words in table(_text(root, FSTAB)):  # SOURCE TARGET [TYPE [OPTIONS ...]]
         source, target = words[:2]
         options = words[3].split(",") if len(words) > 3 else []
         if target.startswith("/") and _ON_DEMAND.isdisjoint(options):
-            entries.append(Configured(target, device_path(source), FSTAB))
+            yield Configured(target, device_path(source), FSTAB)
+
+
+def _unit_mounts(root: Path) -> Iterator[Configured]:
     for name in _enabled(root, _UNITS, ".mount"):
         values = {e.key: e.value for e in unit_file.entries(_text(root, f"{_UNITS}/{name}"))}
         if "Where" in values and not any(key.startswith("Condition") for key in values):
-            entries.append(Configured(values["Where"], device_path(values.get("What", "")), name))
-    paths = {mount.path for mount in mounted(root)} if entries else set()
-    return [entry._replace(target=_canonical(root, entry.target, paths)) for entry in entries]
+            yield Configured(values["Where"], device_path(values.get("What", "")), name)
 
 
 def absent(root: Path) -> list[Configured]:
