@@ -51,11 +51,7 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
 
     `listing` has the channel's releases, as machines read them.
     """
-    # `HISTORY` may be in the archive role. If both roles have a field, the channel's role wins.
-    fields: dict[str, Any] = {}
-    for role_name in (archive_role(listing.name), listing.name):
-        if targets := role(role_name):
-            fields |= targets.unrecognized_fields
+    fields = _stored_fields(listing.name, role)
     # Each release has a role of its own. That role says whether retention has removed the release's
     # files, and has the *record* of the checks that the release passed to enter the channel.
     pruned = set()
@@ -74,6 +70,15 @@ def read_channel(listing: Channel, role: Callable[[str], Targets | None]) -> Cha
     except (LookupError, TypeError, ValueError, AttributeError, VersionError) as error:
         message = f"the rules of {listing.name} cannot be read: {error!r}"
         raise MetadataError(message, "newer tools may have written them; pull") from error
+
+
+def _stored_fields(channel: str, role: Callable[[str], Targets | None]) -> dict[str, Any]:
+    # `HISTORY` may be in the archive role. If both roles have a field, the channel's role wins.
+    fields: dict[str, Any] = {}
+    for role_name in (archive_role(channel), channel):
+        if targets := role(role_name):
+            fields |= targets.unrecognized_fields
+    return fields
 
 
 def read_outages(

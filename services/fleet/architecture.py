@@ -54,13 +54,16 @@ class Unlabelled:
             elif isinstance(event, MachineGone):
                 self._waiting.discard(event.machine_id)
             elif isinstance(event, MachineSet):
-                if (name := event.machine.metadata.get(KEY)) is None:
-                    self._waiting.add(event.machine.id)
-                else:
-                    self._waiting.discard(event.machine.id)
-                    self._in_use = self._in_use or name == architectures.ARM64.name
+                self._note_machine(event.machine.id, event.machine.metadata.get(KEY))
         if not self._in_use:
             return []
         machine_ids = sorted(self._waiting)
         self._waiting = set()
         return machine_ids
+
+    def _note_machine(self, machine_id: str, architecture: str | None) -> None:
+        if architecture is None:
+            self._waiting.add(machine_id)
+        else:
+            self._waiting.discard(machine_id)
+            self._in_use = self._in_use or architecture == architectures.ARM64.name

@@ -41,10 +41,7 @@ def fetch_index(
     with tempfile.TemporaryDirectory(prefix="strake-apt-") as directory:
         root = Path(directory)
         resolve.write_root(root, architecture, _programs(root, catalogue))
-        # apt tells the two formats of a key by the file's name.
-        data = key.read_bytes()
-        keyring = root / ("key.asc" if b"-----BEGIN PGP" in data else "key.gpg")
-        keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))  # A byte order mark.
+        keyring = _copy_key(key, root)
         parts = "" if suite.endswith("/") else " ".join(components)
         (root / "sources.list").write_text(f"deb [signed-by={keyring}] {url} {suite} {parts}\n")
         if login := login_for(url):
@@ -55,9 +52,7 @@ def fetch_index(
         done = run(update, env=env, check=False, timeout=_TIMEOUT_S)
         indices = sorted((root / "lists").glob("*_Packages"))
         if done.returncode or not indices:
-            lines = done.stderr.decode(errors="replace").splitlines()
-            reasons = " ".join(line[3:] for line in lines if line.startswith(("E: ", "W: ", "N: ")))
-            raise MirrorError(reasons or f"it has no packages for {architecture}")
+            raise MirrorError(_complaints(done.stderr) or f"it has no packages for {architecture}")
         signed = next((root / "lists").glob("*Release")).read_bytes()
         packages = [
             _normalized(stanza)
@@ -70,6 +65,20 @@ def fetch_index(
     return SuiteIndex(
         Suite(name, VENDOR), locked, release_text, "\n\n".join(packages), architecture
     )
+
+
+def _copy_key(key: Path, root: Path) -> Path:
+    # apt tells the two formats of a key by the file's name.
+    data = key.read_bytes()
+    keyring = root / ("key.asc" if b"-----BEGIN PGP" in data else "key.gpg")
+    keyring.write_bytes(data.removeprefix(b"\xef\xbb\xbf"))  # A byte order mark.
+    return keyring
+
+
+def _complaints(stderr: bytes) -> str:
+    """Return apt's errors, warnings and notices, on one line."""
+    lines = stderr.decode(errors="replace").splitlines()
+    return " ".join(line[3:] for line in lines if line.startswith(("E: ", "W: ", "N: ")))
 
 
 def sha256_of(catalogue: Catalogue, url: str, fields: Mapping[str, str]) -> str:

@@ -53,16 +53,9 @@ class ElfReport:
 
     def as_json(self) -> dict[str, object]:
         """Return the report as JSON-serializable data that depends only on the tree."""
-        loaded = [info for info in self.files.values() if info.is_loadable]
         return {
             "version": 1,
-            "summary": {
-                "files": len(self.files),
-                "relro": {kind.value: sum(i.relro is kind for i in loaded) for kind in Relro},
-                "stack": {kind.value: sum(i.stack is kind for i in loaded) for kind in Stack},
-                "kind": {k.value: sum(i.kind is k for i in self.files.values()) for k in Kind},
-                "textrel": sum(i.textrel for i in loaded),
-            },
+            "summary": self._summary(),
             "setid": {path: f"{mode:04o}" for path, mode in sorted(self.setid.items())},
             "capabilities": dict(sorted(self.capabilities.items())),
             "violations": [dataclasses.asdict(violation) for violation in self.violations],
@@ -70,6 +63,16 @@ class ElfReport:
                 path: {"package": self.packages.get(path, ""), **_info_json(info)}
                 for path, info in sorted(self.files.items())
             },
+        }
+
+    def _summary(self) -> dict[str, object]:
+        loaded = [info for info in self.files.values() if info.is_loadable]
+        return {
+            "files": len(self.files),
+            "relro": {kind.value: sum(i.relro is kind for i in loaded) for kind in Relro},
+            "stack": {kind.value: sum(i.stack is kind for i in loaded) for kind in Stack},
+            "kind": {k.value: sum(i.kind is k for i in self.files.values()) for k in Kind},
+            "textrel": sum(i.textrel for i in loaded),
         }
 
 

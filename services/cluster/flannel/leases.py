@@ -5,7 +5,8 @@ The key `subnets/10.1.5.0-24` has a value such as
     {"PublicIP":"10.0.0.1","PublicIPv6":null,"BackendType":"vxlan",
      "BackendData":{"VNI":1,"VtepMAC":"c6:d2:32:6f:8f:44"}}
 
-Other machines write these values, so nothing in them is trusted.
+VNI is the ID of the VXLAN network, and VtepMAC the MAC address of the machine's VXLAN device. Other
+machines write these values, so nothing in them is trusted.
 """
 
 from __future__ import annotations

@@ -45,8 +45,10 @@ def with_copies(component: Component, deployed: Component | None, *, is_remote: 
         return file.is_secret and file.path in copied_before and not _is_public(file.source)
 
     copied = [file for file in component.mounted_files if is_remote or must_stay_a_copy(file)]
-    if not copied:
-        return component
+    return _with_secrets_for(component, copied) if copied else component
+
+
+def _with_secrets_for(component: Component, copied: list[MountedFile]) -> Component:
     template = component.template
     paths = {file.path for file in copied}
     secrets = [*settings.to_json(template.settings).get("Secrets", ()), *map(_copy, copied)]

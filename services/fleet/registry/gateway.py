@@ -64,12 +64,7 @@ class GatewayStore:
         async with aclosing(self._client.stream("watch", {"create_request": request})) as responses:
             async for response in responses:
                 if response.get("canceled"):
-                    reason = (
-                        response.get("cancel_reason") or "the requested revision has been compacted"
-                    )
-                    if "permission denied" in reason:
-                        raise ResponseError(_FORBIDDEN, reason)
-                    raise StoreError(f"etcd: {reason}")
+                    raise _cancellation(response)
                 if events := response.get("events"):
                     yield [self._item(event["kv"], event.get("type", "PUT")) for event in events]
 
@@ -111,6 +106,14 @@ class GatewayStore:
             return {"key": key, "target": "MOD", "mod_revision": str(guard.revision)}
         result = "GREATER" if guard.exists else "EQUAL"
         return {"key": key, "target": "CREATE", "result": result, "create_revision": "0"}
+
+
+def _cancellation(response: Json) -> Exception:
+    """Return the error for a watch that etcd has cancelled."""
+    reason = response.get("cancel_reason") or "the requested revision has been compacted"
+    if "permission denied" in reason:
+        return ResponseError(_FORBIDDEN, reason)
+    return StoreError(f"etcd: {reason}")
 
 
 def _base64(value: bytes) -> str:
