@@ -1,5 +1,8 @@
 """Follow a release where no overlay does: in directories' modes, and in the rest of /var.
 
+An *entry* describes a path as a release ships it. A file or link that still matches the old entry
+is removed when the entry changes. One that does not is the machine's own.
+
 systemd-tmpfiles runs later, and makes the copies that are missing.
 """
 

@@ -152,13 +152,7 @@ def _decoded(record: Record, encoding: str, report: Report) -> bytes:
     """Return the decoded content of an entry. Raises ValueError or LimitError."""
     scalar = record.scalar("content")
     kinds = [] if encoding.lower() in _PLAIN else encoding.lower().split("+")
-    is_miscased = encoding != encoding.lower()
-    is_alias_of_plain = not kinds and encoding not in ("", "text/plain")
-    if is_miscased or is_alias_of_plain:
-        interpretation = "+".join(kinds) or "plain text"
-        report.warning(
-            record.line_of("encoding"), f"invalid value {encoding}: read as {interpretation}"
-        )
+    _warn_of_spelling(record, encoding, kinds, report)
     if scalar is None and ("source" in record.lines or record.unclear_fields):
         return b""
     data = scalar.content if scalar else b""
@@ -175,6 +169,16 @@ def _decoded(record: Record, encoding: str, report: Report) -> bytes:
     return data
 
 
+def _warn_of_spelling(record: Record, encoding: str, kinds: list[str], report: Report) -> None:
+    is_miscased = encoding != encoding.lower()
+    is_alias_of_plain = not kinds and encoding not in ("", "text/plain")
+    if is_miscased or is_alias_of_plain:
+        interpretation = "+".join(kinds) or "plain text"
+        report.warning(
+            record.line_of("encoding"), f"invalid value {encoding}: read as {interpretation}"
+        )
+
+
 def _mode(record: Record, report: Report) -> int | None:
     """Parse `permissions`. Return None for an invalid value.
 
@@ -188,7 +192,8 @@ def _mode(record: Record, report: Report) -> int | None:
     text = scalar.text.strip().replace("0o", "0", 1)
     octal = int(text, 8) if _OCTAL.fullmatch(text) else None
     may_be_decimal = re.fullmatch("[1-9][0-9]{2}", text) and validators.is_plausible_mode(int(text))
-    if may_be_decimal and (octal is None or not validators.is_plausible_mode(octal)):
+    may_be_octal = octal is not None and validators.is_plausible_mode(octal)
+    if may_be_decimal and not may_be_octal:
         usual = f'"0{int(text):o}"'
         if scalar.plain:
             report.remark(

@@ -142,6 +142,15 @@ def _update(user: Account, options: Options, machine: Simulation) -> None:
         user.expires = _day(options["--expiredate"])
     user.home = options.get("--home", user.home)
     user.shell = options.get("--shell", user.shell)
+    _update_password(user, options)
+    if "--groups" in options and "--append" not in options:
+        for members in accounts.members.values():
+            members.discard(user.name)
+    for name in joined:
+        accounts.members.setdefault(name, set()).add(user.name)
+
+
+def _update_password(user: Account, options: Options) -> None:
     user.password = options.get("--password", user.password)
     if "--lock" in options:
         user.password = "!" + user.password.removeprefix("!")
@@ -149,11 +158,6 @@ def _update(user: Account, options: Options, machine: Simulation) -> None:
         user.password = user.password.removeprefix("!")
     if "--password" in options or "--expire" in options:
         user.must_change_password = "--expire" in options
-    if "--groups" in options and "--append" not in options:
-        for members in accounts.members.values():
-            members.discard(user.name)
-    for name in joined:
-        accounts.members.setdefault(name, set()).add(user.name)
 
 
 def _day(text: str) -> int | None:

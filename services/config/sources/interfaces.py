@@ -33,16 +33,20 @@ def read(text: str, notes: list[str]) -> tuple[Link, ...]:
         entry = Entry({key: value for key, value in options if key not in _HOOKS}, name, notes)
         _add_stanza(link, method, entry)
         for command in (value for key, value in options if key in _HOOKS):
-            if match := _ROUTE.fullmatch(command):
-                target = match["net"] or match["prefix"]
-                link.routes += (route(target, match["gateway"], mask=match["mask"] or ""),)
-            else:
-                notes.append(f"{name}: the command {command!r} is ignored: it adds no route")
+            _add_route(link, command, name, notes)
         entry.finish()
     general = links.pop("lo")
     without_dns = [link for link in links.values() if not link.nameservers]
     add_global_dns(without_dns, general.nameservers, general.domains)
     return tuple(links.values())
+
+
+def _add_route(link: Link, command: str, name: str, notes: list[str]) -> None:
+    if match := _ROUTE.fullmatch(command):
+        target = match["net"] or match["prefix"]
+        link.routes += (route(target, match["gateway"], mask=match["mask"] or ""),)
+    else:
+        notes.append(f"{name}: the command {command!r} is ignored: it adds no route")
 
 
 def _stanzas(text: str) -> Iterator[tuple[str, str, list[tuple[str, str]]]]:
@@ -60,16 +64,20 @@ def _stanzas(text: str) -> Iterator[tuple[str, str, list[tuple[str, str]]]]:
     yield *current, options
 
 
+def _add_static_address(link: Link, entry: Entry) -> None:
+    mask = entry.text("netmask")
+    item = entry.require("address", lambda text: address(text, mask))
+    link.addresses += (item,)
+    if options := entry.options({"broadcast": ("Address.Broadcast", plain_address)}):
+        link.address_options[item] = options
+    if entry.text("gateway"):
+        metric = entry.get("metric", link_values.metric)
+        link.routes += (route("default", entry.require("gateway", plain_address), metric),)
+
+
 def _add_stanza(link: Link, method: str, entry: Entry) -> None:
     if method in ("inet static", "inet6 static"):
-        mask = entry.text("netmask")
-        item = entry.require("address", lambda text: address(text, mask))
-        link.addresses += (item,)
-        if options := entry.options({"broadcast": ("Address.Broadcast", plain_address)}):
-            link.address_options[item] = options
-        if entry.text("gateway"):
-            metric = entry.get("metric", link_values.metric)
-            link.routes += (route("default", entry.require("gateway", plain_address), metric),)
+        _add_static_address(link, entry)
     elif method == "inet dhcp":
         link.dhcp4 = True
     elif method in ("inet6 dhcp", "inet6 auto"):

@@ -49,13 +49,11 @@ def enable(request: Request) -> Response:
     host_files.provide("api-tls")
     try:
         _write(wanted)
-        if must_bind:
-            is_bound = _bind()
-            if not is_bound:
-                raise Conflict(
-                    f"cannot listen on {listen or TLS_PORT}: the port is in use, or not allowed",
-                    "choose another with --listen",
-                )
+        if must_bind and not _bind():
+            raise Conflict(
+                f"cannot listen on {listen or TLS_PORT}: the port is in use, or not allowed",
+                "choose another with --listen",
+            )
         systemctl.run("enable", _SOCKET)
     except (OSError, StrakeError):
         _write(previous)

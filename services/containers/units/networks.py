@@ -70,18 +70,23 @@ def run_options(container: Container) -> Iterator[str]:
     if owner and not container.hostname:
         yield f"--uts={mode}"  # Share the owner's host name too.
     for network in container.settings.networks:
-        parts = [f"alias={alias}" for alias in network.aliases]
-        attachment = container.attachment(network.name)
-        addresses = attachment.addresses if attachment else network.addresses
-        parts += (f"ip={address}" for address in addresses)
-        if attachment and addresses:
-            # Other containers cache the MAC address of an IP address. With a random new MAC address
-            # after each restart, they could not reach this container for a while. So it is derived
-            # from the last four bytes of the IP address.
-            parts.append(f"mac=02:67:{ip_address(addresses[0]).packed[-4:].hex(':')}")
-            if container.hostname not in (container.podman_name, *network.aliases):
-                parts.append(f"alias={container.hostname}")
+        parts = _network_options(container, network)
         yield f"--network={network.name}:{','.join(parts)}".removesuffix(":")
+
+
+def _network_options(container: Container, network: Network) -> list[str]:
+    parts = [f"alias={alias}" for alias in network.aliases]
+    attachment = container.attachment(network.name)
+    addresses = attachment.addresses if attachment else network.addresses
+    parts += (f"ip={address}" for address in addresses)
+    if attachment and addresses:
+        # Other containers cache the MAC address of an IP address. With a random new MAC address
+        # after each restart, they could not reach this container for a while. So it is derived
+        # from the last four bytes of the IP address.
+        parts.append(f"mac=02:67:{ip_address(addresses[0]).packed[-4:].hex(':')}")
+        if container.hostname not in (container.podman_name, *network.aliases):
+            parts.append(f"alias={container.hostname}")
+    return parts
 
 
 def _firewall(bridge: str, *, strict: bool = False) -> str:

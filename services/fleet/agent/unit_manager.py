@@ -153,11 +153,7 @@ class UnitManager:
             entry.timer.last_run = before.timer.last_run
         self._states.add(entry)
         await self._states.refresh([name])
-        # A unit that requires this one may have been started too early. systemd has then refused it
-        # with a message such as "Unit db.service not found".
-        for other in self._dependents(name):
-            if f"Unit {name} " in other.run.cause:
-                self._revive(other)
+        self._revive_started_too_early(name)
         if before and before.was_pulled_in and before.unit.contents != unit.contents:
             # The old version ran only because other units required it, and stopping it took them
             # down. Starting them again also starts the new version.
@@ -285,21 +281,25 @@ class UnitManager:
         if entry.since:
             await self._reset_failed(name)  # This also resets systemd's start rate limit.
         try:
-            try:
-                await self._queue(entry)
-            except SystemdError as error:
-                # systemd refuses to restart a running unit that has `RefuseManualStop=yes`. `stop`
-                # can end such a unit, so stop it and then start it. With `RefuseManualStart=yes`
-                # that start would be refused too, so the unit is left running.
-                if not (error.name == REFUSED_BY_UNIT and entry.status.active in RUNNING):
-                    raise
-                if await self._systemd.get(name, "RefuseManualStart"):
-                    raise
-                await self.stop(name)
-                await self._queue(entry)
+            await self._queue_or_stop_first(entry)
         except SystemdError as error:
             log.warning("cannot start %s: %s", name, error.reason)
             entry.run.rejected(f"systemd refused to start it: {error.reason.rstrip('.')}")
+
+    async def _queue_or_stop_first(self, entry: Entry) -> None:
+        name = entry.unit.name
+        try:
+            await self._queue(entry)
+        except SystemdError as error:
+            # systemd refuses to restart a running unit that has `RefuseManualStop=yes`. `stop`
+            # can end such a unit, so stop it and then start it. With `RefuseManualStart=yes`
+            # that start would be refused too, so the unit is left running.
+            if not (error.name == REFUSED_BY_UNIT and entry.status.active in RUNNING):
+                raise
+            if await self._systemd.get(name, "RefuseManualStart"):
+                raise
+            await self.stop(name)
+            await self._queue(entry)
 
     async def _queue(self, entry: Entry) -> None:
         """Have systemd queue a start job, or a restart job if fleet has started the unit before."""
@@ -344,6 +344,12 @@ class UnitManager:
             if other.status.active == "deactivating":
                 self._to_revive.add(other.unit.name)
             else:
+                self._revive(other)
+
+    def _revive_started_too_early(self, name: str) -> None:
+        """Revive the dependents that systemd refused, as with "Unit db.service not found"."""
+        for other in self._dependents(name):
+            if f"Unit {name} " in other.run.cause:
                 self._revive(other)
 
     def _dependents(self, name: str) -> list[Entry]:

@@ -53,10 +53,7 @@ def from_listing(top: Any, now: int) -> Tree:
         key = node.get("key", "") if node is top else node["key"]
         parts = (b"1", *split(_bytes(key)))
         value = None if node.get("dir") else _bytes(node.get("value", ""))
-        if node.get("expiration"):
-            expiration = _nanoseconds(node["expiration"])
-        else:
-            expiration = now + int(node["ttl"]) * 10**9 if node.get("ttl") else 0
+        expiration = _expiration(node, now)
         tree.index = int(node.get("createdIndex", 1)) - 1  # `create` uses the next index
         created = tree.create(parts, value, expiration)
         is_top_directory = node is top and value is None  # it may be the root, which exists
@@ -64,6 +61,12 @@ def from_listing(top: Any, now: int) -> Tree:
             raise ValueError(f"{node.get('key')} is listed twice, or is below a key")
         pending += node.get("nodes") or ()
     return tree
+
+
+def _expiration(node: Any, now: int) -> int:
+    if node.get("expiration"):
+        return _nanoseconds(node["expiration"])
+    return now + int(node["ttl"]) * 10**9 if node.get("ttl") else 0
 
 
 def _stored_node(stored: Any) -> Node:
