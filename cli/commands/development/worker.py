@@ -95,15 +95,8 @@ def worker(
     # SIGTERM is the normal way to stop a server, so it is not a failure.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt), server.serve(settings, _log) as bound_port:
-        if names:
-            name = names[0]
-        elif is_loopback(host):
-            name = host
-        else:
-            name = socket.gethostname()
         scheme = "grpcs" if secrets else "grpc"
-        url_host = f"[{name}]" if ":" in name else name  # An IPv6 address needs brackets.
-        url = f"{scheme}://{url_host}:{bound_port}"
+        url = f"{scheme}://{_url_host(host, names)}:{bound_port}"
         options = f"--remote {url}"
         if secrets:
             options += f" --remote-ca {shell_path(secrets.certificate)}"
@@ -112,6 +105,16 @@ def worker(
         copy = "copy the certificate and the token to a client, and " if secrets else ""
         click.echo(f"{copy}build with: ./strake {options} build", err=True)
         signal.pause()
+
+
+def _url_host(host: str, names: tuple[str, ...]) -> str:
+    if names:
+        name = names[0]
+    elif is_loopback(host):
+        name = host
+    else:
+        name = socket.gethostname()
+    return f"[{name}]" if ":" in name else name  # An IPv6 address needs brackets.
 
 
 def _log(text: str) -> None:

@@ -1,5 +1,8 @@
 """Keeps the volumes that are bound to PCR 7 unlocking by themselves across one change of it.
 
+PCR 7 is the TPM's register for the state of Secure Boot. A `Consent` is the record of the volumes
+that may unlock without it.
+
 `allow` adds a key slot that leaves PCR 7 out. At the next boot, `finish` binds to the new value and
 removes that slot. After a power failure at any point, the TPM unlocks every volume, and the record
 names every temporary slot. The caller holds `pcr7.locked`.
@@ -57,15 +60,19 @@ def finish(root: Path) -> list[str]:
             continue  # until it is attached again
         for binding in bindings:
             if device and _slots(device, binding):
-                permanent = binding.with_pcr(True)
-                # systemd-cryptenroll would keep a slot with the same policy, even of another TPM.
-                _wipe(device, permanent)
-                _enroll(root, name, device, permanent)
-                _wipe(device, binding)
+                _make_permanent(root, name, device, binding)
                 bound.append(name)
         del consent.volumes[name]
         pcr7.write(root, consent)
     return list(dict.fromkeys(bound))
+
+
+def _make_permanent(root: Path, name: str, device: Path, temporary: Binding) -> None:
+    permanent = temporary.with_pcr(True)
+    # systemd-cryptenroll would keep a slot with the same policy, even of another TPM.
+    _wipe(device, permanent)
+    _enroll(root, name, device, permanent)
+    _wipe(device, temporary)
 
 
 def describe(volumes: dict[str, bool]) -> str:

@@ -1,4 +1,7 @@
-"""Find the image that a command line names, and fetch it into podman's storage if necessary."""
+"""Find the image that a command line names, and fetch it into podman's storage if necessary.
+
+An image is a Docker image or an *ACI*, which is rkt's own format: an archive with a manifest.
+"""
 
 from __future__ import annotations
 
@@ -113,13 +116,8 @@ class Fetcher:
         with self._pull_flags(name) as flags:
             if before is None or (self.policy == "update" and not is_local):
                 self._check_may_fetch(name)
-                skips_signature = trusts_host or "image" in self.settings.insecure
-                if not skips_signature and not admission.requires_signature(name):
-                    raise StrakeError(
-                        f"the signature of {name} cannot be verified: no key is trusted for it",
-                        f"add {_SKIP}, or trust its signer",
-                        command=f"gear trust --prefix {names.repository(name)} KEY",
-                    )
+                if not (trusts_host or "image" in self.settings.insecure):
+                    _require_trusted_key(name)
                 admission.pull(name, flags)
             admission.admit(name, pull_flags=flags)
         after = _inspect(name)
@@ -205,6 +203,15 @@ class Fetcher:
         header = credentials.authorization(self.settings, "auth", host) if host else ""
         headers = {"Authorization": header} if header else {}
         return {"verify_tls": "tls" not in self.settings.insecure, "headers": headers}
+
+
+def _require_trusted_key(name: str) -> None:
+    if not admission.requires_signature(name):
+        raise StrakeError(
+            f"the signature of {name} cannot be verified: no key is trusted for it",
+            f"add {_SKIP}, or trust its signer",
+            command=f"gear trust --prefix {names.repository(name)} KEY",
+        )
 
 
 def _is_path(reference: str) -> bool:

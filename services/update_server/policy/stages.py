@@ -1,5 +1,8 @@
 """Which machines a rollout's stage lets update.
 
+The *share* is the percentage of the machines that a stage is meant for. A *variant* is a kind of
+machine, such as arm64, and each goes through the stages by itself.
+
 A variant's stage has as many places as the share has machines of that variant, and at least one.
 
 1. The machines of the share, and the named canaries, take the places first.
