@@ -1,5 +1,8 @@
 """Check the package locks against a brand's holds.
 
+A *hold*, in holds.toml, keeps a Debian package at one version. A *product* is a brand in its own
+git repository, and its *base* is the commit of Strake that it is built from.
+
 Every command that writes or releases a lock checks it here, by these rules:
 
 1. A hold that has expired has no effect.
@@ -126,11 +129,7 @@ class HoldCheck:
             yield
             self.require_met()
         except StrakeError:
-            for path, content in saved.items():
-                if content is None:
-                    path.unlink(missing_ok=True)
-                elif not path.exists() or path.read_bytes() != content:
-                    files.write(path, content)
+            _restore(saved)
             raise
 
     def require_base(self, bases: WorkTree, old: str, new: str) -> None:
@@ -201,6 +200,15 @@ class HoldCheck:
         if not self.product:
             return sorted(path.parent for path in (root / BRANDS).glob("*/brand.toml"))
         return [root / BRANDS / self.brand]
+
+
+def _restore(saved: dict[Path, bytes | None]) -> None:
+    """Give files their saved contents. None stands for a file that did not exist."""
+    for path, content in saved.items():
+        if content is None:
+            path.unlink(missing_ok=True)
+        elif not path.exists() or path.read_bytes() != content:
+            files.write(path, content)
 
 
 def _in_force(brand: Path) -> list[PackageHold]:

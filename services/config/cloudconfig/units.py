@@ -56,11 +56,7 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
     network = name.endswith(_NETWORK)
     command = record.text("command")
     if name.endswith((".mount", ".automount")) and record.text("content"):
-        # Imported lazily: most cloud-configs do not need the large Ignition parser.
-        from services.config.ignition.unsupported import mount_problem
-
-        if problem := mount_problem({"name": name, "contents": record.text("content")}):
-            report.remark(record.line_of("content"), problem)
+        _check_mount(name, record, report)
     return Unit(
         name,
         content=None if masked else record.text("content") or None,
@@ -70,6 +66,14 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
         runtime=runtime,
         command=command if command in COMMANDS and not network else "",
     )
+
+
+def _check_mount(name: str, record: Record, report: Report) -> None:
+    # Imported lazily: most cloud-configs do not need the large Ignition parser.
+    from services.config.ignition.unsupported import mount_problem
+
+    if problem := mount_problem({"name": name, "contents": record.text("content")}):
+        report.remark(record.line_of("content"), problem)
 
 
 def _drop_ins(unit: str, record: Record, report: Report) -> Iterator[DropIn]:

@@ -202,28 +202,32 @@ def _stop_timeout(value: Any) -> int:
 
 
 def _networks(values: Any) -> tuple[Network, ...]:
-    check_name = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend")
-    by_name = {}
-    for value in values:
-        document = {"Name": value} if isinstance(value, str) else value
-        types = {"Ipv6": bool, "Subnets": list, "Mtu": int, "Addresses": list, "Reserved": list}
-        fields = known_fields(document, "a network", Name=str, Aliases=list, Internal=bool, **types)
-        name = check_name(fields.get("Name", ""))
-        if name in _RESERVED_NETWORK_NAMES:
-            raise Invalid(f"the name {name} means something else to podman", "choose another")
-        aliases = tuple(dict.fromkeys(map(check_name, fields.get("Aliases", ()))))
-        try:
-            subnets = tuple(map(_subnet, fields.get("Subnets", ())))
-            addresses = tuple(map(_ip_address, fields.get("Addresses", ())))
-            reserved = tuple(map(_ip_address, fields.get("Reserved", ())))
-        except ValueError as error:
-            raise Invalid(str(error)) from None
-        if (mtu := fields.get("Mtu", 0)) and not 68 <= mtu < 65536:
-            raise Invalid(f"the MTU {mtu} is not from 68 to 65535")
-        ipv6 = fields.get("Ipv6", False) or any(":" in subnet.prefix for subnet in subnets)
-        internal = fields.get("Internal", False)
-        by_name[name] = Network(name, aliases, internal, ipv6, subnets, mtu, addresses, reserved)
+    by_name = {network.name: network for network in map(_network, values)}
     return tuple(by_name.values())
+
+
+def _network(value: object) -> Network:
+    """Read a network from its name alone, or from an object."""
+    check_name = _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,199}", "backend")
+    document = {"Name": value} if isinstance(value, str) else value
+    types = {"Ipv6": bool, "Subnets": list, "Mtu": int, "Addresses": list, "Reserved": list}
+    fields = known_fields(document, "a network", Name=str, Aliases=list, Internal=bool, **types)
+    name = check_name(fields.get("Name", ""))
+    if name in _RESERVED_NETWORK_NAMES:
+        raise Invalid(f"the name {name} means something else to podman", "choose another")
+    aliases = tuple(dict.fromkeys(map(check_name, fields.get("Aliases", ()))))
+    try:
+        subnets = tuple(map(_subnet, fields.get("Subnets", ())))
+        addresses = tuple(map(_ip_address, fields.get("Addresses", ())))
+        reserved = tuple(map(_ip_address, fields.get("Reserved", ())))
+    except ValueError as error:
+        raise Invalid(str(error)) from None
+    mtu = fields.get("Mtu", 0)
+    if mtu and not 68 <= mtu < 65536:
+        raise Invalid(f"the MTU {mtu} is not from 68 to 65535")
+    ipv6 = fields.get("Ipv6", False) or any(":" in subnet.prefix for subnet in subnets)
+    internal = fields.get("Internal", False)
+    return Network(name, aliases, internal, ipv6, subnets, mtu, addresses, reserved)
 
 
 def _ip_address(value: object) -> str:
@@ -248,27 +252,31 @@ def _subnet(document: object) -> Subnet:
 
 def _secrets(values: Any) -> tuple[Secret, ...]:
     by_path: dict[str, Secret] = {}
-    for value in values:
-        fields = known_fields(value, "a secret", Name=str, Data=str, Mode=int, Uid=int, Gid=int)
-        path = secret_path(fields.get("Name", ""))
-        try:
-            data = base64.b64decode(fields.get("Data", ""), validate=True)
-        except (binascii.Error, ValueError):
-            raise Invalid(f"the Data of {path} is not base64") from None
-        secret = Secret(
-            path, data, fields.get("Mode", 0o444), fields.get("Uid", 0), fields.get("Gid", 0)
-        )
-        if not data:
-            raise Invalid(f"{path} is empty, and podman takes no empty secret")
-        is_valid_owner = 0 <= secret.uid < 2**31 and 0 <= secret.gid < 2**31
-        if not (0 < secret.mode <= 0o777 and is_valid_owner):
-            raise Invalid(f"the mode or the owner of {path} is invalid")
-        if path in by_path:
-            raise Invalid(f"{path} is given twice")
-        by_path[path] = secret
+    for secret in map(_secret, values):
+        if secret.path in by_path:
+            raise Invalid(f"{secret.path} is given twice")
+        by_path[secret.path] = secret
     if sum(len(secret.data) for secret in by_path.values()) > MAX_SECRET_BYTES:
         raise Invalid(f"they have more than {MAX_SECRET_BYTES} bytes together", "use a volume")
     return tuple(sorted(by_path.values()))
+
+
+def _secret(document: object) -> Secret:
+    fields = known_fields(document, "a secret", Name=str, Data=str, Mode=int, Uid=int, Gid=int)
+    path = secret_path(fields.get("Name", ""))
+    try:
+        data = base64.b64decode(fields.get("Data", ""), validate=True)
+    except (binascii.Error, ValueError):
+        raise Invalid(f"the Data of {path} is not base64") from None
+    secret = Secret(
+        path, data, fields.get("Mode", 0o444), fields.get("Uid", 0), fields.get("Gid", 0)
+    )
+    if not data:
+        raise Invalid(f"{path} is empty, and podman takes no empty secret")
+    is_valid_owner = 0 <= secret.uid < 2**31 and 0 <= secret.gid < 2**31
+    if not (0 < secret.mode <= 0o777 and is_valid_owner):
+        raise Invalid(f"the mode or the owner of {path} is invalid")
+    return secret
 
 
 def _networks_json(networks: tuple[Network, ...]) -> list[dict[str, Any]]:

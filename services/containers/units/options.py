@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 
-from services.containers.model.container import Container
+from services.containers.model.container import Container, Volume
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
 from services.containers.units import networks
 
@@ -21,17 +21,22 @@ def storage(container: Container) -> Iterator[str]:
         yield f"--uidmap=0:{container.first_uid}:{UID_COUNT}"
         yield f"--gidmap=0:{container.first_uid}:{UID_COUNT}"
     for mount in container.mounts:
-        # With idmap, files have the same owners on disk as inside, with or without isolation.
-        mapped = container.isolate and mount.source not in container.unmapped_sources
-        options = ("ro" if mount.read_only else "rw") + (",idmap" if mapped else "")
-        for mount_option in container.settings.mount_options:
-            path, _, option = mount_option.partition(":")
-            if path == mount.path:
-                options += f",{option}"
+        options = ",".join(_mount_options(container, mount))
         yield f"--volume={container.place_of(mount.source)}:{mount.path}:{options}"
     if container.lacks_working_directory:
         # Unlike Docker, podman would not create it. This volume goes away with the container.
         yield f"--volume={container.settings.working_directory}"
+
+
+def _mount_options(container: Container, mount: Volume) -> Iterator[str]:
+    yield "ro" if mount.read_only else "rw"
+    # With idmap, files have the same owners on disk as inside, with or without isolation.
+    if container.isolate and mount.source not in container.unmapped_sources:
+        yield "idmap"
+    for mount_option in container.settings.mount_options:
+        path, _, option = mount_option.partition(":")
+        if path == mount.path:
+            yield option
 
 
 def health(container: Container) -> Iterator[str]:

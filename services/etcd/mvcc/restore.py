@@ -1,8 +1,7 @@
 """Loading of a dump. See the `dump` module for the format.
 
-The entire dump is read and validated before the store is modified. A dump is a sequence of frames,
-whose payload starts with its kind: H (header), L (leases), R (rows) or E (end). A *row* is one
-version of a key, as a protobuf `KeyValue`. A *tombstone* is the version that marks a deletion.
+The entire dump is read and validated before the store is modified. A *row* is one version of a key,
+as a protobuf `KeyValue`. A *tombstone* is the version that marks a deletion.
 """
 
 from __future__ import annotations

@@ -72,9 +72,13 @@ def _encode(kind: _Type, value: Any) -> bytes:
     if kind.code == "v":
         signature, inner = value
         return encode(signature, inner) + b"\0" + str(signature).encode()
-    is_array = kind.code == "a"
-    if is_array and kind.members[0].code == "y":
+    if kind.code == "a" and kind.members[0].code == "y":
         return bytes(value)
+    return _encode_container(kind, value)
+
+
+def _encode_container(kind: _Type, value: Any) -> bytes:
+    is_array = kind.code == "a"
     members = kind.members * len(value) if is_array else kind.members
     body = bytearray()
     ends = []
@@ -106,6 +110,10 @@ def _decode(kind: _Type, data: bytes) -> Any:
         return signature.decode(), decode(signature.decode(), value)
     if kind.code == "a":
         return _decode_array(kind.members[0], data)
+    return _decode_structure(kind, data)
+
+
+def _decode_structure(kind: _Type, data: bytes) -> tuple[Any, ...]:
     width = _offset_size(data)
     items = []
     end = 0

@@ -2,6 +2,9 @@
 
 Unknown functions, variables and templates, and wrong numbers of arguments, are errors here, so they
 are found when a config is set and not when a key first takes the template down that branch.
+
+An *action* is what stands between `{{` and `}}`. In `{{ .Name | printf "%s" }}`, it is a *pipeline*
+of two *commands*, and `.Name` and `"%s"` are *operands*. A token of the kind `close` is the `}}`.
 """
 
 from __future__ import annotations
