@@ -128,11 +128,16 @@ def take_copy(
             store.replace(store.metadata / name, data)
         _repair(repository, their_store.directory, names)
     _set_retention(repository, own_retention, log)
+    statements = filter(is_statement_path, {*names, *on_one_side})
     return sorted(
         name
-        for name in filter(is_statement_path, {*names, *on_one_side})
-        if name in on_one_side or not is_intact(store.directory, str(Path(name).with_name(INDEX)))
+        for name in statements
+        if name in on_one_side or not _has_intact_index(store.directory, name)
     )
+
+
+def _has_intact_index(directory: Path, statement: str) -> bool:
+    return is_intact(directory, str(Path(statement).with_name(INDEX)))
 
 
 def lost_packages(repository: Repository, names: Iterable[str]) -> list[str]:
@@ -322,14 +327,17 @@ def _skip_lost_changes(repository: Repository, edit: Edit, now: datetime.datetim
     edit.skip_versions(max(known + 1, edit.root.version * _VERSIONS_SKIPPED))
     for seen in seen_states:
         _record_lost_releases(repository, edit, seen, now)
-        for name, channel in edit.published.channels.items():
-            for offer in channel.offers:
-                if why := seen.withdrawn.get(name, {}).get(str(offer.version)):
-                    repository.change(
-                        edit,
-                        WithdrawRelease(offer.version, why, (name,), allow_stranding=True),
-                        now,
-                    )
+        _repeat_withdrawals(repository, edit, seen, now)
+
+
+def _repeat_withdrawals(
+    repository: Repository, edit: Edit, seen: LastSeen, now: datetime.datetime
+) -> None:
+    for name, channel in edit.published.channels.items():
+        for offer in channel.offers:
+            if why := seen.withdrawn.get(name, {}).get(str(offer.version)):
+                request = WithdrawRelease(offer.version, why, (name,), allow_stranding=True)
+                repository.change(edit, request, now)
 
 
 def _record_lost_releases(

@@ -118,7 +118,9 @@ def _get(remote: Remote, deadline: float) -> bytes:
         raise _status_error(error.status, "the proxy answered ") from None
     except HttpError as error:
         cause = error.__cause__
-        raise _connection_error(cause) if cause else _AttemptError(error.reason) from None
+        if cause:
+            raise _connection_error(cause) from None
+        raise _AttemptError(error.reason) from None
     except (TimeoutError, OverflowError) as error:
         raise _connection_error(error) from None
 

@@ -3,6 +3,8 @@
 After a loss of quorum, `recover` starts a new cluster from one survivor's data, and the other
 survivors `rejoin` it. Neither changes anything until it has checked that no working cluster would
 lose its quorum.
+
+A *member* is a machine that runs etcd. Its *seed* has the cluster's settings and its CA.
 """
 
 from __future__ import annotations

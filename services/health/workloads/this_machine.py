@@ -1,4 +1,9 @@
-"""The workloads of the machine that this runs on: the system's, and those of lingering users."""
+"""The workloads of the machine that this runs on: the system's, and those of lingering users.
+
+A *workload* is a unit, a container, or the *probe*, which tests that podman can start a container.
+A *manager* is an instance of systemd, and an *engine* is podman or Docker. A user *lingers* if
+their manager runs without a login. A line that starts with `<4>` is a warning in the journal.
+"""
 
 from __future__ import annotations
 
@@ -124,6 +129,12 @@ class ThisMachine:
         if kind is not Kind.UNIT:
             engine = self._engine(kind, user)
             return {workload: engine.observe(workload, self.now()) for workload in workloads}
+        return self._observe_units(user, workloads)
+
+    def _observe_units(
+        self, user: str, workloads: Collection[Workload]
+    ) -> Mapping[Workload, Observation]:
+        """Observe units. One is not expected to run if the owner has stopped its container."""
         uid = pwd.getpwnam(user).pw_uid if user else None
         observations = units.observe(workloads, _manager(user), uid)
         exited = [key for key, seen in observations.items() if seen.cause == "has exited"]

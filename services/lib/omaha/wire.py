@@ -1,5 +1,7 @@
 """Convert Omaha messages to and from XML.
 
+Omaha is the protocol by which a machine asks a server for updates, and reports their progress.
+
 Unknown elements and attributes are ignored. Parsed text is cut to a fixed length and has no control
 characters, and parsed numbers fit into the column types of a database.
 """

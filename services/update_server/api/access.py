@@ -1,4 +1,8 @@
-"""What every route starts from: the authenticated caller, and what the caller can see."""
+"""What every route starts from: the authenticated caller, and what the caller can see.
+
+A *scope* is an application, a group, or with None for both, everything. A *grant* gives the caller
+a role within one scope.
+"""
 
 from __future__ import annotations
 

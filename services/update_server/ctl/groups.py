@@ -97,7 +97,14 @@ _SERIES = (APP, GROUP, *PERIOD, Flag("resolution", "Seconds per row", integer, 6
 
 
 def _settings(call: Call, *, new_group: bool = False) -> dict[str, Any]:
-    """Return the body of a request that sets the group's fields whose flags are given.
+    """Return the body of a request that sets the group's fields whose flags are given."""
+    policy = _policy(call, new_group=new_group)
+    channel = {} if call["channel"] is None else {"channel": call["channel"]}
+    return call.given(_FIELDS) | channel | ({"policy": policy} if policy else {})
+
+
+def _policy(call: Call, *, new_group: bool) -> dict[str, Any]:
+    """Return the fields of the group's policy whose flags are given.
 
     If a setting is given under both the original's name and ours, ours wins.
     """
@@ -115,8 +122,7 @@ def _settings(call: Call, *, new_group: bool = False) -> dict[str, Any]:
         raise UsageError("--no-plan excludes the flags of a plan")
     if plan or call["no-plan"]:
         policy["plan"] = plan
-    channel = {} if call["channel"] is None else {"channel": call["channel"]}
-    return call.given(_FIELDS) | channel | ({"policy": policy} if policy else {})
+    return policy
 
 
 def _list(call: Call) -> None:
