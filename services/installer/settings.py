@@ -96,33 +96,35 @@ def read(iso: BinaryIO) -> Settings | None:
     if not data.strip(b"\0"):
         return None
     try:
-        with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as tar:
-            members = {
-                member.name: file.read() for member in tar if (file := tar.extractfile(member))
-            }
-            factory = tuple(
-                (member.name.removeprefix(_FACTORY), member.mode, members[member.name])
-                for member in tar
-                if member.name.startswith(_FACTORY)
-            )
-        fields = json.loads(members["settings.json"])
-        config = members["config"]
-        if fields["version"] not in (_FORMAT, _EXTENDED_FORMAT):
-            raise ValueError(f"they have format {fields['version']}, which is of a newer release")
-        digests = [hashlib.sha256(data).hexdigest() for *_, data in factory]
-        if digests != fields.get("factory_sha256", []):
-            raise ValueError("the factory's files do not match their digests")
-        if hashlib.sha256(config).hexdigest() != fields["config_sha256"]:
-            raise ValueError("the config does not match its digest")
-        return Settings(
-            disks=tuple(fields["disks"]),
-            mirrors=tuple(fields.get("mirrors", ())),
-            erase=fields["erase"] is True,
-            config=config,
-            factory=factory,
-        )
+        return _decode(data)
     except (tarfile.TarError, KeyError, TypeError, ValueError) as error:
         raise SettingsError(f"the settings of the installation are unreadable: {error}") from error
+
+
+def _decode(archive: bytes) -> Settings:
+    with tarfile.open(fileobj=io.BytesIO(archive), mode="r:") as tar:
+        members = {member.name: file.read() for member in tar if (file := tar.extractfile(member))}
+        factory = tuple(
+            (member.name.removeprefix(_FACTORY), member.mode, members[member.name])
+            for member in tar
+            if member.name.startswith(_FACTORY)
+        )
+    fields = json.loads(members["settings.json"])
+    config = members["config"]
+    if fields["version"] not in (_FORMAT, _EXTENDED_FORMAT):
+        raise ValueError(f"they have format {fields['version']}, which is of a newer release")
+    digests = [hashlib.sha256(data).hexdigest() for *_, data in factory]
+    if digests != fields.get("factory_sha256", []):
+        raise ValueError("the factory's files do not match their digests")
+    if hashlib.sha256(config).hexdigest() != fields["config_sha256"]:
+        raise ValueError("the config does not match its digest")
+    return Settings(
+        disks=tuple(fields["disks"]),
+        mirrors=tuple(fields.get("mirrors", ())),
+        erase=fields["erase"] is True,
+        config=config,
+        factory=factory,
+    )
 
 
 def locate(iso: BinaryIO) -> tuple[int, int]:

@@ -1,4 +1,8 @@
-"""Make the image's files appear at their paths on the machine."""
+"""Make the image's files appear at their paths on the machine.
+
+A directory gets an overlay mount over the image's directory if possible. Otherwise each entry is
+provided by itself: a file of root as a symlink into the image, and any other file as a copy.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Sync a product into its merged tree before a command runs there, and sync changes back after.
 
+A *product* is a vendor's own git repository with one brand. The *base* is Strake's source.
+
 The merged tree is a checkout of the base in the cache, with the product's files in os/brands/NAME.
 Each product commit has a corresponding *merged commit* there.
 
@@ -129,25 +131,20 @@ class MergedTree:
         """
         with self._locked_record() as record:
             self._sync_back(record)
-
-            def recorded() -> str:
-                """Return the product commit that the record has for `merged`, or ""."""
-                candidates = (
-                    commit
-                    for commit, translation in record.commits.items()
-                    if translation == merged
-                )
-                return next(filter(self.product.has_commit, candidates), "")
-
-            if self.merged.has_commit(merged) and (commit := recorded()):
+            if self.merged.has_commit(merged) and (commit := self._recorded(record, merged)):
                 return commit
             for tip in self.product.tips():
                 if tip not in record.commits and self.product.has_path(tip, Path(settings.FILE)):
                     with suppress(ProductError, GitError):  # Another branch's base may be gone.
                         self._translate(record, tip)
-                    if recorded():
+                    if self._recorded(record, merged):
                         break
-            return recorded()
+            return self._recorded(record, merged)
+
+    def _recorded(self, record: SyncRecord, merged: str) -> str:
+        """Return the product commit that the record has for `merged`, or ""."""
+        candidates = (own for own, translation in record.commits.items() if translation == merged)
+        return next(filter(self.product.has_commit, candidates), "")
 
     def merged_commit(self, own: str) -> str:
         """Return the merged commit for the product commit `own`. Raises ProductError, GitError."""

@@ -2,8 +2,8 @@
 
 It runs with the member's `root` certificate, because the member's own etcd user may not exist yet.
 
-The `Bootstrap` part of the seed has the cluster's first join token, grants, container network and
-administrator.
+The *seed* is the cluster's initial settings in a member's config. Its `Bootstrap` part has the
+first join token, grants, container network and administrator.
 """
 
 from __future__ import annotations
@@ -89,14 +89,8 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         put = (NETWORK_CONFIG, changes.dump(seed.network))
         absent = Guard(NETWORK_CONFIG, exists=False)
         await records.commit(GatewayStore(member.etcd, ""), Change(guards=(absent,), puts=(put,)))
-    # A grant lets the applications on workers use the etcd keys below a prefix.
     for prefix in seed.grants:
-        try:
-            grants.check(prefix, member.prefix)
-        except grants.GrantError as error:
-            log.warning("ignoring a grant of the seed: %s", error)
-        else:
-            await grants.add(member.auth, prefix)
+        await _grant(member, prefix)
     values: dict[str, Record] = {records.BOOTSTRAPPED: Record()}
     # A group config is for all machines with certain metadata, such as role=db. Once the key
     # BOUND_GROUPS exists, a worker gets that config only if its token or an administrator gave it
@@ -114,6 +108,16 @@ async def _store_seed(member: Member, seed: Bootstrap) -> None:
         )
     if await records.commit(member.store, state.change(values)):
         log.info("initialized the cluster %s", member.identity.name)
+
+
+async def _grant(member: Member, prefix: str) -> None:
+    """Let the applications on workers use the etcd keys below a prefix, if that is allowed."""
+    try:
+        grants.check(prefix, member.prefix)
+    except grants.GrantError as error:
+        log.warning("ignoring a grant of the seed: %s", error)
+    else:
+        await grants.add(member.auth, prefix)
 
 
 async def _may_rely_on_reported_metadata(member: Member) -> bool:

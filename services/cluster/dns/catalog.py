@@ -129,16 +129,18 @@ class Catalog:
     def _set_machine(self, machine_id: str, value: bytes | None) -> None:
         before = self._machines.pop(machine_id, None)
         self.changed.update((unit, machine_id) for unit in self._serving.get(machine_id, ()))
-        if value is not None:
-            machine = changes.decode_machine(machine_id, value, None)
-            address = records.address(machine.address) if is_ip(machine.address) else ""
-            self._machines[machine_id] = _Machine(address, frozenset(machine.kept))
-            if machine_id in self._trusted:
-                self._trusted[machine_id] &= set(machine.kept)
-            elif self.is_restored and machine.kept:
-                self._trusted[machine_id] = set(machine.kept)
-            if before:  # Rule 4.
-                self._had_record -= {(unit, machine_id) for unit in before.kept - set(machine.kept)}
+        if value is None:
+            return
+        machine = changes.decode_machine(machine_id, value, None)
+        address = records.address(machine.address) if is_ip(machine.address) else ""
+        kept = set(machine.kept)
+        self._machines[machine_id] = _Machine(address, frozenset(kept))
+        if machine_id in self._trusted:
+            self._trusted[machine_id] &= kept
+        elif self.is_restored and kept:  # Rule 3.
+            self._trusted[machine_id] = kept
+        if before:  # Rule 4.
+            self._had_record -= {(unit, machine_id) for unit in before.kept - kept}
 
     def _set_state(self, copy: Copy, value: bytes | None) -> None:
         unit, machine_id = copy

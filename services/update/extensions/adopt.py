@@ -3,6 +3,8 @@
 Such an extension becomes enabled. Its image moves into the store, as the build of the running
 release or of the release in the other slot. Between any two steps, a release that does not know
 the store still finds the image that it had.
+
+A *build* is a system extension's image for one release. The *store* keeps the builds by release.
 """
 
 from __future__ import annotations

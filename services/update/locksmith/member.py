@@ -104,17 +104,23 @@ async def _probe_all(
                 break
             await asyncio.sleep(_POLL_S)
             status = await _status(etcd, url, member.id)
-        if not member.name:
-            problem = "was added but has not started"
-        elif status is None:
-            problem = f"is down (no response at {', '.join(member.client_urls)})"
-        else:
-            problem = _problem(status, committed)
-        name = member.name or f"{member.id:x}"
-        return Member(member.id, name, problem, member.is_learner, is_down=status is None, url=url)
+        return _assess(member, url, status, committed)
 
     probes = (probe(member, *reached) for member, reached in zip(members, responses, strict=True))
     return EtcdCluster(local, leader, tuple(await asyncio.gather(*probes)))
+
+
+def _assess(
+    member: results.Member, url: str, status: results.Status | None, committed: int
+) -> Member:
+    if not member.name:
+        problem = "was added but has not started"
+    elif status is None:
+        problem = f"is down (no response at {', '.join(member.client_urls)})"
+    else:
+        problem = _problem(status, committed)
+    name = member.name or f"{member.id:x}"
+    return Member(member.id, name, problem, member.is_learner, is_down=status is None, url=url)
 
 
 async def _reach(
