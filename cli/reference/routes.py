@@ -80,16 +80,7 @@ def _gear() -> Iterator[tuple[str, str]]:
 def _fleet(root: Path) -> list[tuple[str, str, str]]:
     """Read the routes from the source, because only a running fleetd constructs them."""
     rows: dict[tuple[str, str], tuple[str, str, str]] = {}
-    files = (file for package in _FLEETD for file in sorted((root / package).rglob("*.py")))
-    for file in files:
-        text = file.read_text("utf-8")
-        # Skip tests, and the modules without roles, in which `Route` may be a network route.
-        if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
-            continue
-        if file == root / "services/cluster/daemon/worker.py":
-            continue  # It only replaces some of a member's routes.
-        nodes = list(ast.walk(ast.parse(text)))
-        module = ".".join(file.relative_to(root).with_suffix("").parts)
+    for module, nodes in _modules_with_routes(root):
         for method, path, role, handler in _routes_in(module, nodes):
             name = f"{ast.literal_eval(method)} {path}"
             rows[path, name] = (
@@ -100,6 +91,20 @@ def _fleet(root: Path) -> list[tuple[str, str, str]]:
     if not rows:
         raise GenerateError(f"there is no route in {' or '.join(_FLEETD)}")
     return [row for _, row in sorted(rows.items())]
+
+
+def _modules_with_routes(root: Path) -> Iterator[tuple[str, list[ast.AST]]]:
+    """Yield the name and all syntax nodes of each module that may define routes of fleetd."""
+    files = (file for package in _FLEETD for file in sorted((root / package).rglob("*.py")))
+    for file in files:
+        text = file.read_text("utf-8")
+        # Skip tests, and the modules without roles, in which `Route` may be a network route.
+        if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
+            continue
+        if file == root / "services/cluster/daemon/worker.py":
+            continue  # It only replaces some of a member's routes.
+        module = ".".join(file.relative_to(root).with_suffix("").parts)
+        yield module, list(ast.walk(ast.parse(text)))
 
 
 def _docstring(handler: ast.expr, nodes: list[ast.AST]) -> str | None:

@@ -195,13 +195,7 @@ def written_text(
     commits = tree.changes(f"{start}..{end}") if start else ()
     released = [written_files(tree, brand, commit) for commit in (*_cuts_among(commits), end)]
     afterwards = tree.changes(f"{end}..HEAD")
-    later = []  # The release's notes with their corrections, at each later cut and at HEAD.
-    if corrected := {path for commit in afterwards for path in _notes_in(commit, brand)}:
-        # HEAD may be on another branch, where the other files are older than in the release.
-        kept = {path: text for path, text in released[-1].items() if path not in corrected}
-        for commit in (*_cuts_among(afterwards), "HEAD"):
-            files = written_files(tree, brand, commit)
-            later.append(kept | {path: files[path] for path in corrected & files.keys()})
+    later = list(_with_corrections(tree, brand, released[-1], afterwards))
     reverted = {
         path
         for commit in (*commits, *afterwards)
@@ -210,6 +204,20 @@ def written_text(
     }
     known = written_files(tree, brand, start) if start else {}
     return written_notes.new_text(known, released, later, versions, reverted)
+
+
+def _with_corrections(
+    tree: WorkTree, brand: Brand, released: written_notes.Files, afterwards: Sequence[Change]
+) -> Iterator[written_notes.Files]:
+    """Yield a release's notes as corrected at each later cut and at HEAD, if any is corrected."""
+    corrected = {path for commit in afterwards for path in _notes_in(commit, brand)}
+    if not corrected:
+        return
+    # HEAD may be on another branch, where the other files are older than in the release.
+    kept = {path: text for path, text in released.items() if path not in corrected}
+    for commit in (*_cuts_among(afterwards), "HEAD"):
+        files = written_files(tree, brand, commit)
+        yield kept | {path: files[path] for path in corrected & files.keys()}
 
 
 def _cuts_among(commits: Sequence[Change]) -> list[str]:

@@ -53,16 +53,7 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
             histories.setdefault(key, []).append(event)
     for (uid, short_id), history in histories.items():
         container = str(history[-1].get("PODMAN_NAME") or short_id)
-        restarts = _restarts_after_failure(history)
-        keeps_failing = (
-            len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
-        )
-        recent_restarts = [
-            event
-            for event in history
-            if event["PODMAN_EVENT"] == "restart" and now - _time(event) < system.STABLE_S
-        ]
-        if not keeps_failing and len(recent_restarts) < _MIN_QUICK_RESTARTS:
+        if not _is_looping(history, now):
             continue
         message = f"the container {container} keeps exiting, and podman keeps restarting it"
         hint = f"see why: sudo podman logs --tail=20 {container}"
@@ -90,6 +81,17 @@ def unhealthy(manager: ServiceManager, uid: int = 0) -> Iterator[Problem]:
             yield system.unit_problem(
                 "container-unhealthy", name, "is unhealthy", hint, manager.user, noun="container"
             )
+
+
+def _is_looping(history: list[Event], now: float) -> bool:
+    restarts = _restarts_after_failure(history)
+    keeps_failing = len(restarts) >= system.MIN_RESTARTS and now - restarts[-1] < system.STABLE_S
+    recent_restarts = [
+        event
+        for event in history
+        if event["PODMAN_EVENT"] == "restart" and now - _time(event) < system.STABLE_S
+    ]
+    return keeps_failing or len(recent_restarts) >= _MIN_QUICK_RESTARTS
 
 
 def _restarts_after_failure(history: Iterable[Event]) -> list[float]:

@@ -36,24 +36,31 @@ def collect(root: Path) -> Iterator[Problem]:
         yield Problem("ssh-settings", "only an alias is masked, so SSH is still on", hint)
     done = proc.run(_TEST, check=False, timeout=2 * system.TIMEOUT_S)
     if not done.returncode:
-        revocation_lists = re.findall(r"(?mi)^revokedkeys (/.*)", done.text)
-        if not all(map(os.path.isfile, revocation_lists)):
-            message = "the file of RevokedKeys does not exist, so sshd refuses every key"
-            yield Problem("ssh-settings", message, "create it; it may be empty", "critical")
-        keys = [key for key in re.findall(r"(?mi)^hostkey (.*)", done.text) if os.path.exists(key)]
-        has_agent = "\nhostkeyagent /" in done.text.lower()
-        if keys and not has_agent and all(map(_is_unusable, keys)):
-            message = "sshd has no usable host key, so nobody can log in with SSH once it restarts"
-            yield Problem("ssh-settings", message, "see why: sudo sshd -t", "critical")
+        yield from _key_problems(done.text)
         return
-    place = ""
-    for line in done.stderr.decode(errors="replace").splitlines():
-        if match := re.match(r"(/\S+?):? line (\d+): (?!Deprecated|Unsupported option)", line):
-            file, number = match.groups()
-            place = f" in line {number} of {file}"
-            break
+    place = _place_of_error(done.stderr.decode(errors="replace"))
     message = f"sshd rejects its settings{place}, so nobody can log in with SSH once it restarts"
     yield Problem("ssh-settings", message, "correct them, and test: sudo sshd -G", "critical")
+
+
+def _key_problems(settings: str) -> Iterator[Problem]:
+    revocation_lists = re.findall(r"(?mi)^revokedkeys (/.*)", settings)
+    if not all(map(os.path.isfile, revocation_lists)):
+        message = "the file of RevokedKeys does not exist, so sshd refuses every key"
+        yield Problem("ssh-settings", message, "create it; it may be empty", "critical")
+    keys = [key for key in re.findall(r"(?mi)^hostkey (.*)", settings) if os.path.exists(key)]
+    has_agent = "\nhostkeyagent /" in settings.lower()
+    if keys and not has_agent and all(map(_is_unusable, keys)):
+        message = "sshd has no usable host key, so nobody can log in with SSH once it restarts"
+        yield Problem("ssh-settings", message, "see why: sudo sshd -t", "critical")
+
+
+def _place_of_error(output: str) -> str:
+    for line in output.splitlines():
+        if match := re.match(r"(/\S+?):? line (\d+): (?!Deprecated|Unsupported option)", line):
+            file, number = match.groups()
+            return f" in line {number} of {file}"
+    return ""
 
 
 def _is_unusable(key: Path | str) -> bool:

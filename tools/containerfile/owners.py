@@ -119,6 +119,9 @@ class Recorder:
             return  # sed -i and useradd preserve what stat(2) shows, which is not the real owner
         path = _string(pid, path_address) if path_address else b""
         handle = _open(pid, _signed(dir_fd), path, flags)
+        self._set_owner(handle, uid, gid)
+
+    def _set_owner(self, handle: int, uid: int, gid: int) -> None:
         status = os.fstat(handle)
         # The first handle stays open, so that no later file can get the same inode.
         if status.st_dev != self._device or status.st_ino in self._owners:

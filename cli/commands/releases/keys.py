@@ -1,4 +1,8 @@
-"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony)."""
+"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony).
+
+A *draft* is a new version of that metadata, which is complete once enough holders have signed it.
+The *online* keys are all but those of root, targets and rebuilders.
+"""
 
 import json
 from collections.abc import Callable, Iterable
@@ -295,6 +299,22 @@ def replace(directory: Path, service: str | None, uri: str | None, names: tuple[
         )
 
 
+def _require_leaving(
+    key_directory: KeyDirectory,
+    revoked: Iterable[str],
+    replaced: Iterable[str],
+    retired: Iterable[str],
+) -> None:
+    # Only a key that is leaving can be revoked. So --revoke is refused for a key that stays in the
+    # keyring, for a key that --retire names too, and for a name that the metadata has never listed.
+    staying = {entry.name for entry in key_directory.keyring.keys}.difference(replaced)
+    still_trusted = staying.union(retired)
+    for name in revoked:
+        if name in still_trusted or name not in key_directory.known_keys():
+            message = f"{name} is not a removed key"
+            raise KeysError(message, f"remove it from {FILE}, or also pass --replace {name}")
+
+
 def _named(key_directory: KeyDirectory, names: Iterable[str]) -> list[KeyEntry]:
     known = {entry.name: entry for entry in key_directory.keyring.keys}
     for name in names:
@@ -351,14 +371,7 @@ def rotate(
     ./strake keys rotate --replace artifacts-1 --revoke artifacts-1     after a theft
     """
     key_directory = KeyDirectory(directory, prompt_secret)
-    # Only a key that is leaving can be revoked. So --revoke is refused for a key that stays in the
-    # keyring, for a key that --retire names too, and for a name that the metadata has never listed.
-    staying = {entry.name for entry in key_directory.keyring.keys}.difference(replaced)
-    still_trusted = staying.union(retired)
-    for name in revoked:
-        if name in still_trusted or name not in key_directory.known_keys():
-            message = f"{name} is not a removed key"
-            raise KeysError(message, f"remove it from {FILE}, or also pass --replace {name}")
+    _require_leaving(key_directory, revoked, replaced, retired)
     if retired:
         retire(key_directory, retired)
     if entries := _named(key_directory, replaced):

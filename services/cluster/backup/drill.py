@@ -59,12 +59,7 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
     restoring.etcdutl("snapshot", "restore", str(snapshot), *cluster)
     options = [*cluster, "--listen-peer-urls", peer_url]
     options += ["--listen-client-urls", client_url, "--advertise-client-urls", client_url]
-    # A real member has this option too. Without it, etcd's JSON gateway refuses a client
-    # certificate that names a user.
-    options.append("--strict-cert-auth")
-    for side in ("--", "--peer-"):  # The same TLS options for clients and for peers.
-        options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
-        options += [f"{side}trusted-ca-file={paths.ca}", f"{side}client-cert-auth"]
+    options += _tls_options(paths)
     tls = str(paths.ca), str(paths.root_certificate), str(paths.key)
     config = GatewayConfig((client_url,), 60.0, *tls)
     log = work / "etcd.log"
@@ -80,6 +75,16 @@ def run(snapshot: Path, member_seed: MemberSeed, prefix: str, work: Path) -> Con
                     cause = lines[-1] if has_ended and lines else error.message
                     raise BackupError(f"etcd does not serve the restored data: {cause}") from error
             time.sleep(_POLL_S)
+
+
+def _tls_options(paths: Paths) -> list[str]:
+    # A real member has this option too. Without it, etcd's JSON gateway refuses a client
+    # certificate that names a user.
+    options = ["--strict-cert-auth"]
+    for side in ("--", "--peer-"):  # The same TLS options for clients and for peers.
+        options += [f"{side}cert-file={paths.certificate}", f"{side}key-file={paths.key}"]
+        options += [f"{side}trusted-ca-file={paths.ca}", f"{side}client-cert-auth"]
+    return options
 
 
 def _free_ports() -> tuple[int, int]:

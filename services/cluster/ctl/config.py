@@ -95,28 +95,35 @@ def set_configs(client: Client, flags: Arguments) -> int:
     except ApiError as error:
         if error.code != 422:
             raise
-        # The server has found a config invalid. Each line of its message begins with a group, as in
-        # "role=web: line 3: ...". Put the name of that group's file there instead.
-        named = []
-        for line in error.message.split("\n"):
-            group, separator, text = line.partition(": line ")
-            named.append(config_files.label(files.get(group, group)) + separator + text)
-        raise FleetError("\n".join(dict.fromkeys(named)), error.hint) from error
+        raise FleetError(_with_file_names(error.message, files), error.hint) from error
     for edit in edits:
         name = config_files.label(files[edit["group"]])
-        for finding in edit["findings"]:
-            print(
-                f"{name}: line {finding['line']}: {finding['level']}: {finding['text']}",
-                file=sys.stderr,
-            )
-        for prefix in edit["needsGrants"]:
-            print(
-                f"{name}: info: its templates read {prefix}, so workers need:"
-                f" fleetctl grant add --read-only {shlex.quote(prefix)}",
-                file=sys.stderr,
-            )
+        _print_findings(name, edit)
     _warn_about_groups(client, [edit["group"] for edit in edits])
     return config_progress.follow(client, edits, flags)
+
+
+def _with_file_names(message: str, files: dict[str, str]) -> str:
+    """Replace the group in each line such as "role=web: line 3: ..." by the name of its file."""
+    named = []
+    for line in message.split("\n"):
+        group, separator, text = line.partition(": line ")
+        named.append(config_files.label(files.get(group, group)) + separator + text)
+    return "\n".join(dict.fromkeys(named))
+
+
+def _print_findings(name: str, edit: Json) -> None:
+    for finding in edit["findings"]:
+        print(
+            f"{name}: line {finding['line']}: {finding['level']}: {finding['text']}",
+            file=sys.stderr,
+        )
+    for prefix in edit["needsGrants"]:
+        print(
+            f"{name}: info: its templates read {prefix}, so workers need:"
+            f" fleetctl grant add --read-only {shlex.quote(prefix)}",
+            file=sys.stderr,
+        )
 
 
 def _warn_about_groups(client: Client, names: Sequence[str]) -> None:

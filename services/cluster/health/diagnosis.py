@@ -90,8 +90,15 @@ def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
         hint = "check the clock, the certificates and `journalctl -u fleet`; an evicted machine has"
         message = f"etcd and this machine do not accept each other: {causes}"
         return Problem("etcd-access", message, f"{hint} to join again", "critical")
+    hint = _quorum_hint(running, len(voters), secure)
+    what = "etcd has no quorum" if running else "no etcd member responds"
+    message = f"{what}, so nothing can be changed or scheduled: {causes}"
+    return Problem("etcd-quorum", message, hint, "critical")
+
+
+def _quorum_hint(running: int, voters: int, secure: bool) -> str:
     hint = "start the members that are down (`journalctl -u etcd`)"
-    if 2 * running > len(voters):
+    if 2 * running > voters:
         hint = "let the members reach each other's port 2380, and see `journalctl -u etcd` on them"
     elif not running and secure:
         hint += (
@@ -102,9 +109,7 @@ def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
         hint += "; if they are lost for good, run `sudo fleetctl member recover` on a survivor"
     else:
         hint += "; if they are lost for good, restore a snapshot with `etcdutl snapshot restore`"
-    what = "etcd has no quorum" if running else "no etcd member responds"
-    message = f"{what}, so nothing can be changed or scheduled: {causes}"
-    return Problem("etcd-quorum", message, hint, "critical")
+    return hint
 
 
 def _cause(member: EtcdMember) -> str:
@@ -162,19 +167,22 @@ def _of_space(members: Sequence[EtcdMember], secure: bool) -> Iterator[Problem]:
             "cluster-full", message, f"{_FREE_SPACE} and `etcdctl alarm disarm`", "critical"
         )
     elif fullest and fullest.size >= WARN_AT * fullest.quota:
-        size = fullest.size
-        quota = fullest.quota
-        # With a small quota, large writes are refused even below `RESERVED_FROM`. If 6.2 of 8 MiB
-        # are used, which is 78 %, one request of 1.5 MiB would already pass `FULL_AT`.
-        fits_large_write = size + _MAX_REQUEST_BYTES <= FULL_AT * quota
-        fits_small_write = size < FULL_AT * quota - _SMALL_WRITE_BYTES
-        if secure and (size >= RESERVED_FROM * quota or not fits_large_write):
-            refused = "large writes" if fits_small_write else "all writes"
-            message = f"etcd is nearly full{usage}, and refuses {refused} from workers"
-            yield Problem("cluster-space", message, _FREE_SPACE, "critical")
-        else:
-            message = f"etcd is filling up{usage}, and takes no writes once it is full"
-            yield Problem("cluster-space", message, _FREE_SPACE)
+        yield _filling_up(fullest, usage, secure)
+
+
+def _filling_up(fullest: EtcdMember, usage: str, secure: bool) -> Problem:
+    size = fullest.size
+    quota = fullest.quota
+    # With a small quota, large writes are refused even below `RESERVED_FROM`. If 6.2 of 8 MiB
+    # are used, which is 78 %, one request of 1.5 MiB would already pass `FULL_AT`.
+    fits_large_write = size + _MAX_REQUEST_BYTES <= FULL_AT * quota
+    fits_small_write = size < FULL_AT * quota - _SMALL_WRITE_BYTES
+    if secure and (size >= RESERVED_FROM * quota or not fits_large_write):
+        refused = "large writes" if fits_small_write else "all writes"
+        message = f"etcd is nearly full{usage}, and refuses {refused} from workers"
+        return Problem("cluster-space", message, _FREE_SPACE, "critical")
+    message = f"etcd is filling up{usage}, and takes no writes once it is full"
+    return Problem("cluster-space", message, _FREE_SPACE)
 
 
 def fullest_of(members: Iterable[EtcdMember]) -> EtcdMember | None:

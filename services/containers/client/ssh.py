@@ -124,6 +124,17 @@ def _open(host: Host, options: Sequence[str]) -> socket.socket:
     return session
 
 
+def _ssh_failure(host: Host, lines: Sequence[str]) -> Unreachable:
+    # With ProxyJump, the last line only says that the connection was closed.
+    causes = [line for line in lines if not line.startswith("Connection closed by UNKNOWN")]
+    cause = (causes or lines)[-1].removeprefix("ssh: ").rstrip(".")
+    message = f"cannot connect over ssh: {cause}"
+    if "Permission denied" in cause and not host.user:
+        return Unreachable(message, f"check your key, or name the user, as in core@{host}")
+    login = [word for word in destination(host) if word != "--"]
+    return Unreachable(message, "check that you can log in", command=shlex.join(["ssh", *login]))
+
+
 def _explain(host: Host, status: int, stderr: IO[bytes], stdout: bytes) -> Unreachable:
     stderr.seek(0)
     lines = (stdout + b"\n" + stderr.read()).decode(errors="replace").splitlines()
@@ -136,11 +147,4 @@ def _explain(host: Host, status: int, stderr: IO[bytes], stdout: bytes) -> Unrea
         fields = {name: text for name, _, text in (line.partition(": ") for line in lines)}
         message = fields.get("error", f"cannot start gear: {lines[-1]}")
         return Unreachable(message.rstrip("."), fields.get("hint", ""))
-    # With ProxyJump, the last line only says that the connection was closed.
-    causes = [line for line in lines if not line.startswith("Connection closed by UNKNOWN")]
-    cause = (causes or lines)[-1].removeprefix("ssh: ").rstrip(".")
-    message = f"cannot connect over ssh: {cause}"
-    if "Permission denied" in cause and not host.user:
-        return Unreachable(message, f"check your key, or name the user, as in core@{host}")
-    login = [word for word in destination(host) if word != "--"]
-    return Unreachable(message, "check that you can log in", command=shlex.join(["ssh", *login]))
+    return _ssh_failure(host, lines)

@@ -130,17 +130,20 @@ class UnitRoutes:
             variables.check(values)
         except ValueError as error:
             raise RequestError(400, str(error)) from None
-        # A machine that reports no `version` cannot pass variables to a unit. It would stop the
-        # present unit, and fail to run the new one, which may have to stay on that machine.
-        if (scheduled := await self._cluster.unit(name)) and scheduled.machine:
-            for machine in await self._cluster.machines():
-                if machine.id == scheduled.machine and not machine.version:
-                    message = (
-                        f"{name} is on {machine.address}, whose release is too old for variables"
-                    )
-                    raise RequestError(409, message, "update that machine first")
+        await self._require_support_for_variables(name)
         await self._cluster.put_variables(name, variables_id, values)
         return no_content()
+
+    async def _require_support_for_variables(self, name: str) -> None:
+        # A machine that reports no `version` cannot pass variables to a unit. It would stop the
+        # present unit, and fail to run the new one, which may have to stay on that machine.
+        scheduled = await self._cluster.unit(name)
+        if not scheduled or not scheduled.machine:
+            return
+        for machine in await self._cluster.machines():
+            if machine.id == scheduled.machine and not machine.version:
+                message = f"{name} is on {machine.address}, whose release is too old for variables"
+                raise RequestError(409, message, "update that machine first")
 
     async def _begin_update(self, request: Request) -> HttpResponse:
         """Request a rolling update of existing units. The scheduler carries it out later."""

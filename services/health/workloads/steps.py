@@ -1,4 +1,8 @@
-"""Record the workloads before an update, and check them in the boots that follow it."""
+"""Record the workloads before an update, and check them in the boots that follow it.
+
+In a *trial* boot of a new release, the recorded workloads must come back, and so must `PROBE`. If
+the machine then rolls back, the old release watches those that failed, to decide the *blame*.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Enable and disable extensions, and download the enabled ones outside of an update."""
+"""Enable and disable extensions, and download the enabled ones outside of an update.
+
+An extension is a systemd-sysext image, of which each release publishes its own *build*. A machine
+has two slots for releases: one runs, and the other is *staged* if it boots next.
+"""
 
 from __future__ import annotations
 

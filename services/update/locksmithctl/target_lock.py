@@ -37,13 +37,12 @@ def choose(call: Invocation, *, own_group: bool = False) -> Lock:
     machine_lock: Lock = EtcdLock(Connection())
     if on_machine() and (own_group or not given.endpoints):
         machine_lock = import_module(_MACHINE_LOCK).configured()
-    if not isinstance(machine_lock, EtcdLock) and not given.endpoints:  # a FleetLock server
+    if given.endpoints:
+        base = Connection()
+    elif isinstance(machine_lock, EtcdLock):
+        base = machine_lock.connection
+    else:  # a FleetLock server
         return replace(machine_lock, group=group or machine_lock.group)
-    base = (
-        machine_lock.connection
-        if isinstance(machine_lock, EtcdLock) and not given.endpoints
-        else Connection()
-    )
     if group is None and isinstance(machine_lock, EtcdLock) and machine_lock.group:
         if own_group:
             group = machine_lock.group
