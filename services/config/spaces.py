@@ -76,6 +76,11 @@ class _YamlLines:
             plain_spaces = len(line) - len(line.lstrip(" "))
             is_content = plain_spaces > self._parent and not self._pasted
             return line if is_content else plain + line[len(indent) :]
+        return self._repair_first_line(line, indent)
+
+    def _repair_first_line(self, line: str, indent: str) -> str:
+        """Repair a line that continues no value, and note how the next lines may continue it."""
+        plain = indent.translate(_PLAIN)
         syntax = _SYNTAX.match(line)
         assert syntax is not None
         value = line[syntax.end() :]

@@ -187,17 +187,23 @@ def _cause(
 
 def _obstacle(name: str, manager: ServiceManager) -> _Cause | None:
     """Return what would keep a unit from starting now."""
-    text = dependencies.UNUSABLE.get(manager[name]["LoadState"], "")
     if manager[name]["LoadState"] == "masked":
         return None  # That is how the owner turns a unit off.
-    if not text and (needed := dependencies.obstacle(name, manager)):
-        text = f"needs {needed}"
-    if not text and dependencies.has_failed_assertion(name, manager):
-        text = "has failed an assertion, such as AssertPathExists="
-    for started in manager.related(name, "Triggers"):
-        if not text and "@." not in started and manager[started]["LoadState"] != "loaded":
-            text = f"needs {started}, which cannot be loaded"
+    text = _why_unable_to_start(name, manager)
     return _Cause(text, needs_repair=True) if text else None
+
+
+def _why_unable_to_start(name: str, manager: ServiceManager) -> str:
+    if text := dependencies.UNUSABLE.get(manager[name]["LoadState"], ""):
+        return text
+    if needed := dependencies.obstacle(name, manager):
+        return f"needs {needed}"
+    if dependencies.has_failed_assertion(name, manager):
+        return "has failed an assertion, such as AssertPathExists="
+    for started in manager.related(name, "Triggers"):
+        if "@." not in started and manager[started]["LoadState"] != "loaded":
+            return f"needs {started}, which cannot be loaded"
+    return ""
 
 
 def _refused(start: UnitEvent) -> _Cause:

@@ -2,7 +2,7 @@
 
 A build needs only this directory, or a web server that serves it (`STRAKE_MIRROR`). It works
 offline, and keeps packages that Debian has since removed. Nothing is deleted, so one directory
-serves every release that was ever synced to it.
+serves every release that was ever synced to it. The *store* is the local cache of downloads.
 """
 
 from __future__ import annotations

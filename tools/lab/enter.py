@@ -6,7 +6,8 @@ steps are:
 1. Create mount, PID, UTS, IPC, network and cgroup namespaces, for an ordinary user inside a user
    namespace. The network namespace has a loopback interface and a TAP interface on the lab's
    network.
-2. Extract the root file system into a tmpfs and make it the read-only `/`. STATE is a tmpfs too.
+2. Extract the root file system into a tmpfs and make it the read-only `/`. STATE, which on a
+   real machine is the writable partition, is a tmpfs too.
 3. Mount /etc and /var from STATE using the image's own fstab, and exec systemd.
 
 The outermost process holds STATE, and repeats these steps whenever the container reboots. Its child
@@ -158,10 +159,8 @@ def enter_user_namespace(mappers: list[list[str]]) -> None:
     if child == 0:
         try:
             os.close(unshared_writer)
-            if os.read(unshared_reader, 1):
-                for program, *ids in mappers:
-                    if subprocess.call([program, parent, *ids]) != 0:
-                        os._exit(1)
+            has_unshared = os.read(unshared_reader, 1)
+            if has_unshared and _map_ids(parent, mappers):
                 os._exit(0)
         finally:
             os._exit(1)
@@ -172,6 +171,10 @@ def enter_user_namespace(mappers: list[list[str]]) -> None:
     _, wait_status = os.waitpid(child, 0)
     if wait_status != 0:
         raise SetupError("cannot map the subordinate IDs")
+
+
+def _map_ids(pid: str, mappers: list[list[str]]) -> bool:
+    return all(subprocess.call([program, pid, *ids]) == 0 for program, *ids in mappers)
 
 
 def boot_in_child(config: Config) -> int:

@@ -1,4 +1,6 @@
-"""The URLs, endpoints and credentials of the three services, from their usual variables.
+"""The URLs, endpoints and credentials of S3, Google Cloud Storage and Azure Blob Storage.
+
+They come from each service's usual environment variables.
 
 Cloud clients that find no credentials ask the instance metadata address, which takes long to fail
 on other hosts. Here that needs `STRAKE_INSTANCE_IDENTITY=1`. The libraries are imported on first

@@ -81,19 +81,23 @@ def required(policy: QualificationPolicy, channel: str) -> tuple[Job, ...]:
         QualifyError: the policy names an unknown check, or gives its own the name of a row.
     """
     rows = {row.name: row for row in table.load()}
+    _check_names(policy, list(rows))
+    names = {row.name for row in table.required(channel, long=policy.checks == LONG)}
+    names.update(policy.rules(channel).also)
+    listed = (Job(row) for row in rows.values() if row.name in names)
+    return (*listed, *map(_own_job, policy.own_checks(channel)))
+
+
+def _check_names(policy: QualificationPolicy, row_names: Sequence[str]) -> None:
     for check in policy.own:
-        if check.name in rows:
+        if check.name in row_names:
             raise QualifyError(
                 f"[qualification] of the keyring: there already is a check named {check.name}",
                 "give your own check another name",
             )
     for name in (name for rules in policy.channels.values() for name in rules.also):
-        if name not in rows:
-            raise _unknown(name, rows, "[qualification] of the keyring: ")
-    names = {row.name for row in table.required(channel, long=policy.checks == LONG)}
-    names.update(policy.rules(channel).also)
-    listed = (Job(row) for row in rows.values() if row.name in names)
-    return (*listed, *map(_own_job, policy.own_checks(channel)))
+        if name not in row_names:
+            raise _unknown(name, row_names, "[qualification] of the keyring: ")
 
 
 def named(policy: QualificationPolicy, names: Iterable[str]) -> tuple[Job, ...]:

@@ -28,15 +28,7 @@ def list_machines(client: Client, flags: Arguments) -> int:
     try:
         machines = client.machines()
     except ApiError as error:
-        message = f"Error retrieving list of active machines from fleet API ({error.message})"
-        if error.code >= 500 and not any(text in error.message for text in _KNOWN_CAUSES):
-            # The server was reached, so the problem is behind it.
-            message += (
-                "\nPossible issues:\n"
-                "  etcd is unhealthy and/or lost quorum\n"
-                "  connection cannot be established to any etcd servers"
-            )
-        raise FleetError(message, error.hint) from error
+        raise FleetError(_why_no_machines(error), error.hint) from error
     problems = _warn_about_problems(client)
     out_of_etcd = {problem["subject"] for problem in problems if problem["kind"] == "etcd-member"}
     machines = [
@@ -47,6 +39,18 @@ def list_machines(client: Client, flags: Arguments) -> int:
     if has_default_columns and any(_status(client, row, full=False) for row in machines):
         fields["status"] = _status
     return _print_table(client, flags, machines, fields)
+
+
+def _why_no_machines(error: ApiError) -> str:
+    message = f"Error retrieving list of active machines from fleet API ({error.message})"
+    if error.code >= 500 and not any(text in error.message for text in _KNOWN_CAUSES):
+        # The server was reached, so the problem is behind it.
+        message += (
+            "\nPossible issues:\n"
+            "  etcd is unhealthy and/or lost quorum\n"
+            "  connection cannot be established to any etcd servers"
+        )
+    return message
 
 
 def list_units(client: Client, flags: Arguments) -> int:
