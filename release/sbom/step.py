@@ -75,15 +75,7 @@ def build(step: guest.Step) -> None:
     kernel_source = _source(step)
     package_components = list(collect.packages(package_info, locked, files))
     linux = kernel(step, _booted(kernel_source, package_components), brand.vendor, distribution)
-    # A component's `links` are the source packages whose code it contains, and each of them
-    # normally becomes a component for statically linked code. Debian's kernel packages link to the
-    # source package `linux`, which has a component already, so that link is removed here.
-    with_linked_code = [
-        replace(component, links=tuple(link for link in component.links if link != linux.source))
-        if component.name.startswith(_DEBIAN_KERNEL)
-        else component
-        for component in package_components
-    ]
+    with_linked_code = [_without_link_to(linux, component) for component in package_components]
     static, texts = collect.static_code(
         with_linked_code, distribution, collect.locked_notices(step.inputs)
     )
@@ -110,6 +102,17 @@ def build(step: guest.Step) -> None:
         guest.progress(f"list the packages of the container image {name}")
         documents.write(carried.bom(bom, name, archive), step.out, f"container-{name}")
     _write_listings(step, package_info, kernel_source, archive)
+
+
+def _without_link_to(linux: Component, component: Component) -> Component:
+    """Remove the link from a Debian kernel package to its source, which has a component already.
+
+    A component's `links` are the source packages whose code it contains, and each of them normally
+    becomes a component for statically linked code.
+    """
+    if not component.name.startswith(_DEBIAN_KERNEL):
+        return component
+    return replace(component, links=tuple(link for link in component.links if link != linux.source))
 
 
 def _write_listings(

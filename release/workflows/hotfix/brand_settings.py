@@ -35,13 +35,7 @@ def with_values(text: str, table: str, values: Mapping[str, Value]) -> str:
     text = text.removesuffix("\n") + "\n"
     if table not in document:
         text += f"\n[{table}]\n"
-    header = rf"^[ \t]*\[[ \t]*{table}[ \t]*\].*\n"
-    lines_to_next_header = r"(?:(?![ \t]*\[).*\n)*"
-    if match := re.search(rf"(?m){header}(?P<body>{lines_to_next_header})", text):
-        body = match["body"]
-        for name, value in changed.items():
-            body = _with_value(body, name, value)
-        text = text[: match.start("body")] + body + text[match.end("body") :]
+    text = _with_table_edited(text, table, changed)
     # The text is accepted only if it parses to exactly the intended document.
     after = {name: value for name, value in (before | changed).items() if value is not None}
     with suppress(HotfixError):
@@ -51,6 +45,18 @@ def with_values(text: str, table: str, values: Mapping[str, Value]) -> str:
         f"[{table}] in the release's brand.toml cannot be edited automatically",
         f"set {', '.join(changed)} as that release does, and make the change on the hotfix branch",
     )
+
+
+def _with_table_edited(text: str, table: str, values: Mapping[str, Value]) -> str:
+    header = rf"^[ \t]*\[[ \t]*{table}[ \t]*\].*\n"
+    lines_to_next_header = r"(?:(?![ \t]*\[).*\n)*"
+    match = re.search(rf"(?m){header}(?P<body>{lines_to_next_header})", text)
+    if not match:
+        return text
+    body = match["body"]
+    for name, value in values.items():
+        body = _with_value(body, name, value)
+    return text[: match.start("body")] + body + text[match.end("body") :]
 
 
 def _with_value(body: str, name: str, value: Value) -> str:

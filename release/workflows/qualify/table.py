@@ -111,6 +111,9 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
     def strings(key: str, *allowed: str) -> tuple[str, ...]:
         return row.strings(key, _one_of(allowed) if allowed else toml.NON_EMPTY, default=())
 
+    def flag(key: str) -> bool:
+        return key in row and row.boolean(key)
+
     if sum(key in row for key in ("command", "tests", "release_check")) != 1:
         row.fail("needs exactly one of command, tests and release_check")
     tests = strings("tests")
@@ -127,10 +130,10 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
             *strings("paths"),
             *tests,
         ),
-        short="short" in row and row.boolean("short"),
-        optional="optional" in row and row.boolean("optional"),
-        source="source" in row and row.boolean("source"),
-        own_kernel="own_kernel" in row and row.boolean("own_kernel"),
+        short=flag("short"),
+        optional=flag("optional"),
+        source=flag("source"),
+        own_kernel=flag("own_kernel"),
         expects=strings("expects", "panic", "denial"),
         command=tuple(shlex.split(row.string("command", default=""))),
         tests=tests,

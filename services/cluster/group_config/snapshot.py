@@ -1,4 +1,8 @@
-"""The decoded state that rollouts depend on, and the layers that each machine should have."""
+"""The decoded state that rollouts depend on, and the layers that each machine should have.
+
+A *layer* is one revision of one group's config. A machine's *target* is the layers that the leader
+has told it to apply.
+"""
 
 from __future__ import annotations
 

@@ -72,6 +72,14 @@ class Procedure:
             self._await_members()
             self.say(f"Member {host}: adding TLS to etcd and fleetd")
             self.call(host, "add-tls", {"seed": self.seed.encode(), "address": host})
+        self._join_workers(survey)
+        for host in unfinished_members:
+            self._await_members()
+            self.say(f"Member {host}: moving its peers to TLS")
+            self.call(host, "move-peer-url", {})
+
+    def _join_workers(self, survey: Survey) -> None:
+        """Give the workers certificates, by a join token that is deleted afterwards."""
         workers = self._workers()
         # An attempt may have ended after a worker got its certificate, but before its fleetd was
         # restarted to use it. So all workers repeat the step `join`, until authentication shows
@@ -79,14 +87,11 @@ class Procedure:
         if survey.cluster.has_auth:
             workers = [host for host in workers if not survey.machines[host].origin]
         if workers:
-            secret = replace(token.generate(self.seed.ca_fingerprint, members), id=TOKEN_ID)
+            generated = token.generate(self.seed.ca_fingerprint, self.seed.members)
+            secret = replace(generated, id=TOKEN_ID)
             self._in_etcd("store-token", token_id=TOKEN_ID, digest=secret.hash, limit=len(workers))
             self._on_workers(workers, "join", "joined", token=secret.encode())
         self._in_etcd("delete-token", token_id=TOKEN_ID)
-        for host in unfinished_members:
-            self._await_members()
-            self.say(f"Member {host}: moving its peers to TLS")
-            self.call(host, "move-peer-url", {})
 
     def secure(self, survey: Survey) -> None:
         """Lock out the clients without a certificate, and stop listening for them."""
