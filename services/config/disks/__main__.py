@@ -130,9 +130,7 @@ def as_json(layout: Layout, device: Device) -> dict[str, Any]:
         *("uuid", "used", "available", "mounts", "system", "read_only", "fingerprint"),
     )
     return {name: getattr(device, name) for name in names} | {
-        "at_boot": []
-        if device.system
-        else [entry.target for entry in layout.mount_entries(device)],
+        "at_boot": _boot_mounts(layout, device),
         "locked": device.is_locked,
         "refused": {
             "format": layout.why_not_format(device) or None,
@@ -141,6 +139,10 @@ def as_json(layout: Layout, device: Device) -> dict[str, Any]:
         },
         "children": [as_json(layout, child) for child in device.children],
     }
+
+
+def _boot_mounts(layout: Layout, device: Device) -> list[str]:
+    return [] if device.system else [entry.target for entry in layout.mount_entries(device)]
 
 
 def _table(layout: Layout) -> list[str]:
@@ -160,11 +162,7 @@ def _rows(
     content = "LUKS" if device.content == devices.LUKS else device.content
     if device.is_locked:
         content += ", locked"
-    boot_mounts = (
-        []
-        if device.system
-        else [f"{entry.target} (not mounted)" for entry in layout.mount_entries(device)]
-    )
+    boot_mounts = [f"{target} (not mounted)" for target in _boot_mounts(layout, device)]
     label = device.label or device.partition_label
     yield (
         "  " * depth + device.path,

@@ -96,13 +96,17 @@ def _keys(document: object, notes: list[str]) -> Iterator[str]:
     if not is_true(instance, "block-project-ssh-keys") and not lookup(instance, "sshKeys"):
         lines += get_strings(project, "ssh-keys") + get_strings(project, "sshKeys")
     for line in filter(str.strip, lines):
-        user, colon, key = line.partition(":")
-        if not colon or " " in user.strip():
-            notes.append(f"not in the format USER:KEY: {line[:40]}")
-        elif temporary := _TEMPORARY.fullmatch(key.strip()):
-            yield from _with_expiry(temporary[1], temporary[2] or "", notes)
-        else:
-            yield key
+        yield from _key_in(line, notes)
+
+
+def _key_in(line: str, notes: list[str]) -> Iterator[str]:
+    user, colon, key = line.partition(":")
+    if not colon or " " in user.strip():
+        notes.append(f"not in the format USER:KEY: {line[:40]}")
+    elif temporary := _TEMPORARY.fullmatch(key.strip()):
+        yield from _with_expiry(temporary[1], temporary[2] or "", notes)
+    else:
+        yield key
 
 
 def _with_expiry(key: str, details: str, notes: list[str]) -> Iterator[str]:

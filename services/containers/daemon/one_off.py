@@ -26,16 +26,16 @@ def run(request: Request) -> Response:
     if files.provide("slices"):
         systemd.reload()
     name = f"job-{request.id}"
-    # An empty entrypoint makes podman run the words as they are.
-    entrypoint = ["--entrypoint="] if job.get("Command") else []
-    podman = ["podman", "run", "--rm", "--pull=never", "--cgroups=split", f"--name={name}"]
-    argv = [
-        *("systemd-run", "--quiet", "--collect", f"--unit={name}", "--slice=container.slice"),
-        *("--service-type=exec", "--property=Delegate=yes", "--description=gear job"),
-        *(("--pipe", "--wait") if request.follows else ()),
-        *(*podman, "--log-driver=none", *entrypoint, image),
-        *(word.replace("$", "$$") for word in words),  # systemd would expand $NAME.
-    ]
+    argv = ["systemd-run", "--quiet", "--collect", f"--unit={name}", "--slice=container.slice"]
+    argv += ["--service-type=exec", "--property=Delegate=yes", "--description=gear job"]
+    if request.follows:
+        argv += ["--pipe", "--wait"]
+    argv += ["podman", "run", "--rm", "--pull=never", "--cgroups=split", f"--name={name}"]
+    argv.append("--log-driver=none")
+    if job.get("Command"):
+        argv.append("--entrypoint=")  # An empty entrypoint makes podman run the words as they are.
+    argv.append(image)
+    argv += (word.replace("$", "$$") for word in words)  # systemd would expand $NAME.
     try:
         proc.run(argv, on_line=request.progress, output=proc.Output.DISCARD)
     except proc.ProgramFailed as error:

@@ -1,4 +1,8 @@
-"""Reads confd's template resources from the files of a config."""
+"""Reads confd's template resources from the files of a config.
+
+A *resource* is a TOML file in /etc/confd/conf.d. It names a template (`src`), the keys that the
+template may read, and the file to render (`dest`).
+"""
 
 from __future__ import annotations
 

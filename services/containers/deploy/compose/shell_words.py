@@ -1,4 +1,7 @@
-"""Split a command into words as Compose does, which is not quite as a shell would."""
+"""Split a command into words as Compose does, which is not quite as a shell would.
+
+For example, `echo 'a b' && true` gives the words `echo` and `a b`, and stops at the operator `&`.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +31,7 @@ def split(command: str) -> tuple[list[str], str]:
         elif part["literal"] is not None:
             words[-1].append(part["literal"])
         else:
-            text = part["plain"] or part["quoted"]
-            words[-1].append(
-                re.sub(r"(?s)\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), text)
-            )
+            words[-1].append(_unescaped(part["plain"] or part["quoted"]))
     stop = command[position : position + 1]
     if stop in ("'", '"'):
         raise Invalid("no closing quotation")
@@ -40,3 +40,7 @@ def split(command: str) -> tuple[list[str], str]:
     if stop == ">" and "".join(words[-1]).isdecimal():  # The number of a file descriptor.
         words.pop()
     return ["".join(parts) for parts in words if parts], stop
+
+
+def _unescaped(text: str) -> str:
+    return re.sub(r"(?s)\\(.)", lambda match: _ESCAPES.get(match[1], match[1]), text)
