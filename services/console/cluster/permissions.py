@@ -50,13 +50,17 @@ async def readable(etcd: Client, user: str, prefix: bytes) -> list[Range]:
     except AuthError as error:
         if not user or "permission denied" not in error.message:
             raise
-        permitted = [
-            Range(each.key, each.range_end or each.key + b"\0")
-            for role in await etcd.auth.roles_of(user)
-            for each in await etcd.auth.permissions(role)
-            if each.type is not PermissionType.WRITE
-        ]
+        permitted = await _permitted_to_read(etcd, user)
         if parts := intersect(wanted, permitted):
             return parts
         raise
     return [wanted]
+
+
+async def _permitted_to_read(etcd: Client, user: str) -> list[Range]:
+    return [
+        Range(each.key, each.range_end or each.key + b"\0")
+        for role in await etcd.auth.roles_of(user)
+        for each in await etcd.auth.permissions(role)
+        if each.type is not PermissionType.WRITE
+    ]

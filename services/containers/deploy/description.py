@@ -256,15 +256,7 @@ class Description:
         try:
             order = list(TopologicalSorter(graph).static_order())
         except CycleError as error:
-            kind = (
-                "dependencies"
-                if any(component.depends_on for component in self.components.values())
-                else "links"
-            )
-            message = f"the {kind} form a cycle: {' -> '.join(reversed(error.args[1]))}"
-            raise Invalid(
-                message, "remove one of them, so that one container can start first"
-            ) from None
+            raise self._cycle_error(error.args[1]) from None
         # A release step, such as a migration, should run before other containers change. So the
         # components with a release step come first, together with all that they need. If migrate
         # needs db, and cache is unrelated, the order is db, migrate, cache.
@@ -277,6 +269,12 @@ class Description:
             if name in early:
                 early.update(graph[name])
         return sorted(order, key=lambda name: name not in early)
+
+    def _cycle_error(self, cycle: list[str]) -> Invalid:
+        has_dependencies = any(component.depends_on for component in self.components.values())
+        kind = "dependencies" if has_dependencies else "links"
+        message = f"the {kind} form a cycle: {' -> '.join(reversed(cycle))}"
+        return Invalid(message, "remove one of them, so that one container can start first")
 
     def isolated(self, names: Iterable[str]) -> Description:
         """Return the description with `Isolate` set for these components."""

@@ -32,7 +32,8 @@ def check_proposal(
     if user is None or user.is_root or field_number not in _WRITES:
         return
     writable = machine.auth.keys(user.roles, WRITE)
-    # A user who may write all keys under "/" may also change their metadata.
+    # A user who may write all keys under "/" may also change their metadata. "0" is the byte
+    # after "/".
     reaches_metadata = writable.overlaps(V2_PREFIX, V2_PREFIX_END)
     protects_metadata = reaches_metadata and not writable.covers(b"/", b"0")
     is_txn = field_number == RequestField.TXN

@@ -1,5 +1,7 @@
 """The scheduler's in-memory view of the cluster, with its indexes. Only the engine modifies it.
 
+A `Job` is a unit with its scheduling state, and a *host* is a machine with its load.
+
 Each assignment counts the unit's resources, ports and conflicts on its host, so choosing a host
 needs no scan of the units. `_index.offer(host)` ranks a host again after a change.
 
