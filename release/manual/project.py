@@ -43,12 +43,7 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
                 raise ManualError(f"docs/{path} links to {target}, which is not in the manual")
         text = page.text
         if path == INDEX:
-            title, _, rest = text.partition("\n")
-            about = (
-                f"This manual describes version {version}."
-                " The versions in its examples, such as 400.0.0, are made up."
-            )
-            text = f"{title}\n\n{about}\n{rest}"
+            text = _with_version(text, version)
         if path in children:
             text += _toctree(_write_groups(page, children[path], directory))
         _write_page(directory, path, text)
@@ -59,6 +54,15 @@ def write(docs: Path, theme: Theme, version: Version, directory: Path) -> None:
     (directory / "static/brand.css").write_text(theme.rules, "utf-8")
     lines = (f"{key} = {value!r}\n" for key, value in _settings(theme, version).items())
     (directory / "conf.py").write_text("".join(lines), "utf-8")
+
+
+def _with_version(text: str, version: Version) -> str:
+    title, _, rest = text.partition("\n")
+    about = (
+        f"This manual describes version {version}."
+        " The versions in its examples, such as 400.0.0, are made up."
+    )
+    return f"{title}\n\n{about}\n{rest}"
 
 
 def _write_groups(index: pages.Page, children: Sequence[str], directory: Path) -> list[str]:

@@ -190,20 +190,7 @@ class Update:
             )
             for new in units
         )
-        # A template is updated as a whole if all its instances are to end with the same file.
-        updated = {new.name: new for new in units}
-        contents_by_template: dict[str, set[str]] = {
-            template(name): set() for name in updated if "@" in name
-        }
-        for name, unit in {**stored, **updated}.items():
-            is_template_file = "@." in name  # Such as web@.service.
-            if is_template_file and name not in updated:
-                continue
-            if "@" in name and template(name) in contents_by_template:
-                contents_by_template[template(name)].add(unit.contents)
-        templates = tuple(
-            name for name, contents in contents_by_template.items() if len(contents) == 1
-        )
+        templates = _whole_templates(units, stored)
         return cls("", steps, timeout, parallel=parallel, templates=templates)
 
     @property
@@ -287,6 +274,21 @@ class Origin:
 
 
 GoalDecision = GoalChange | GoalExpiry | DrainReport | Origin
+
+
+def _whole_templates(units: Sequence[Unit], stored: Mapping[str, Unit]) -> tuple[str, ...]:
+    """Return the updated templates whose instances are all to end with the same file."""
+    updated = {new.name: new for new in units}
+    contents_by_template: dict[str, set[str]] = {
+        template(name): set() for name in updated if "@" in name
+    }
+    for name, unit in {**stored, **updated}.items():
+        is_template_file = "@." in name  # Such as web@.service.
+        if is_template_file and name not in updated:
+            continue
+        if "@" in name and template(name) in contents_by_template:
+            contents_by_template[template(name)].add(unit.contents)
+    return tuple(name for name, contents in contents_by_template.items() if len(contents) == 1)
 
 
 def template(name: str) -> str:

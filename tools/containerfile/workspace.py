@@ -30,13 +30,7 @@ class Workspace:
 
     def write(self, tree: Mapping[str, Node]) -> None:
         """Make the directory equal to `tree`. Only what differs is written."""
-        for path in sorted(self._tree.keys() - {""}, reverse=True):
-            old = self._tree[path]
-            new = tree.get(path)
-            if old.kind is not Kind.DIRECTORY and layers.signature(old) != layers.signature(new):
-                (self.root / self._tree.pop(path).path).unlink()
-            elif new is None or new.kind is not old.kind:
-                (self.root / self._tree.pop(path).path).rmdir()
+        self._remove_outdated(tree)
         link_sources: dict[tuple[object, ...], Path] = {}
         for path in sorted(tree.keys() - self._tree.keys()):
             self._create(tree[path], link_sources)
@@ -46,6 +40,15 @@ class Workspace:
             os.utime(self.root / path, (layers.EPOCH, layers.EPOCH), follow_symlinks=False)
         self._tree = dict(tree)
         self._stamps = {path: _stamp(os.lstat(self.root / path)) for path in tree}
+
+    def _remove_outdated(self, tree: Mapping[str, Node]) -> None:
+        for path in sorted(self._tree.keys() - {""}, reverse=True):
+            old = self._tree[path]
+            new = tree.get(path)
+            if old.kind is not Kind.DIRECTORY and layers.signature(old) != layers.signature(new):
+                (self.root / self._tree.pop(path).path).unlink()
+            elif new is None or new.kind is not old.kind:
+                (self.root / self._tree.pop(path).path).rmdir()
 
     def _create(self, node: Node, link_sources: dict[tuple[object, ...], Path]) -> None:
         """Create a node. `link_sources` has the first path of each group of hard links."""

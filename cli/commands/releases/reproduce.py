@@ -120,7 +120,11 @@ def reproduce(
             reproduce_from_url(parse_version(target), repository, options)
         else:
             reproduce_release(parse_version(target), options)
-        return
+    else:
+        _reproduce_target(target, as_json=as_json, keep=keep)
+
+
+def _reproduce_target(target: str, *, as_json: bool, keep: bool) -> None:
     root = repo_root()
     store = store_dir()
     work = cache_dir() / "reproduce" / target.replace("/", ".").replace(":", "-")

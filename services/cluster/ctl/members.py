@@ -229,12 +229,7 @@ def leave(flags: Arguments) -> int:
         system.stop(system.JOIN_UNIT, system.FLANNEL, "fleet.socket", system.FLEET)
         if own.is_member:
             system.retire_etcd(PATHS)
-        PATHS.settings.unlink()
-        for path in PATHS.directory.iterdir():
-            if path.is_dir():
-                files.remove_tree(path)
-            elif path != markers.LEFT.path(PATHS):
-                path.unlink()
+        _delete_identity()
     say(f"This machine has left the cluster {own.name}, and has deleted its keys")
     if own.is_member:
         say("It knew the CA's key, so the cluster rotates its CA and revokes all join tokens")
@@ -242,6 +237,15 @@ def leave(flags: Arguments) -> int:
     else:
         say("Its config may still have a valid join token: see `fleetctl token list`")
     return 0
+
+
+def _delete_identity() -> None:
+    PATHS.settings.unlink()
+    for path in PATHS.directory.iterdir():
+        if path.is_dir():
+            files.remove_tree(path)
+        elif path != markers.LEFT.path(PATHS):
+            path.unlink()
 
 
 def _drain_and_evict(own: identity.Identity, machine: LocalMachine, force: bool) -> Json:

@@ -228,16 +228,15 @@ class System:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
             internal_last = sorted(self.interfaces, key=lambda name: name in internal)
             for name in self._with_upper_links(internal_last):
-                with suppress(OSError):  # the interface has no IPv4 address
-                    request = name.encode().ljust(_IFREQ_BYTES, b"\0")
-                    response = fcntl.ioctl(sock, _GET_ADDRESS, request)
-                    address = socket.inet_ntoa(response[_IFREQ_ADDRESS])
-                    kind = "private_ipv4" if _PRIVATE.match(address) else "public_ipv4"
-                    is_aside = name in internal or (routed and name not in routed)
-                    if address.startswith(_LINK_LOCAL) or (is_aside and kind == "public_ipv4"):
-                        continue
-                    if kind not in result or result[kind].startswith(_NAT_SUBNET):
-                        result[kind] = address
+                address = _ipv4_address(sock, name)
+                if not address or address.startswith(_LINK_LOCAL):
+                    continue
+                kind = "private_ipv4" if _PRIVATE.match(address) else "public_ipv4"
+                may_be_public = name not in internal and (not routed or name in routed)
+                if kind == "public_ipv4" and not may_be_public:
+                    continue
+                if kind not in result or result[kind].startswith(_NAT_SUBNET):
+                    result[kind] = address
         return result
 
     def _is_usb(self, name: str) -> bool:
@@ -268,6 +267,14 @@ class System:
             for name in self.listdir(directory):
                 if tag := self.value(f"{directory}/{name}/{file}"):
                     yield Drive(tag, kind, tag)
+
+
+def _ipv4_address(sock: socket.socket, interface: str) -> str:
+    """Return an interface's address, or "" if it has none."""
+    request = interface.encode().ljust(_IFREQ_BYTES, b"\0")
+    with suppress(OSError):
+        return socket.inet_ntoa(fcntl.ioctl(sock, _GET_ADDRESS, request)[_IFREQ_ADDRESS])
+    return ""
 
 
 def _read(path: str) -> bytes | None:

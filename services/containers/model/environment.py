@@ -67,11 +67,10 @@ def parse_file(text: str, where: str) -> tuple[dict[str, str], list[str]]:
         end = _line_end(text, start)
         name, equals, value = (part.strip() for part in text[start:end].partition("="))
         is_blank = not name and not equals
-        if is_blank or name.startswith("#"):
-            pass
-        elif not equals:
+        is_entry = not is_blank and not name.startswith("#")
+        if is_entry and not equals:
             warnings.append(f"{where}:{line_number}: the line has no '=' and is ignored")
-        else:
+        elif is_entry:
             name = re.sub(r"^export[ \t]+", "", name)
             try:
                 if value.startswith(("'", '"')):

@@ -73,17 +73,23 @@ def _openpgp_keys(data: bytes, where: str) -> list[Key]:
         keys = []
         # Each key's records start with a line `pub:...`, or `sec:...` if it is a private key.
         for block in re.split(r"(?m)^(?=pub:|sec:)", listing)[1:]:
-            records = [line.split(":") for line in block.splitlines()]
-            primary_key = records[0]
-            if primary_key[_TYPE] == "sec":
-                raise Invalid(f"{where} is a private key", _PUBLIC_ONLY)
-            fingerprint = next(record[_VALUE] for record in records if record[_TYPE] == "fpr")
-            if problem := _UNUSABLE.get(primary_key[_VALIDITY]):
-                raise Invalid(f"the key {fingerprint} in {where} {problem}", "get a current key")
-            owner = next((record[_VALUE] for record in records if record[_TYPE] == "uid"), "")
+            fingerprint, owner = _fingerprint_and_owner(block, where)
             if exported := _gpg(home, "--armor", "--export", fingerprint).stdout:
                 keys.append(Key("gpg", fingerprint, exported, owner.replace("\\x3a", ":")))
         return keys
+
+
+def _fingerprint_and_owner(block: str, where: str) -> tuple[str, str]:
+    """Read one key of gpg's listing. Raises Invalid if it is private, expired or revoked."""
+    records = [line.split(":") for line in block.splitlines()]
+    primary_key = records[0]
+    if primary_key[_TYPE] == "sec":
+        raise Invalid(f"{where} is a private key", _PUBLIC_ONLY)
+    fingerprint = next(record[_VALUE] for record in records if record[_TYPE] == "fpr")
+    if problem := _UNUSABLE.get(primary_key[_VALIDITY]):
+        raise Invalid(f"the key {fingerprint} in {where} {problem}", "get a current key")
+    owner = next((record[_VALUE] for record in records if record[_TYPE] == "uid"), "")
+    return fingerprint, owner
 
 
 def signer(file: Path, signature: bytes, keys: list[bytes]) -> str | None:

@@ -65,19 +65,10 @@ def follow(client: Client, update: Json, announced: Collection[str]) -> None:
     `announced` has the units whose interruption the user has already been warned of.
     """
     shown: dict[str, str] = {}
-    """The phase that was last shown for each unit that is no longer waiting."""
     leader = waiting.LeaderWatch()
     try:
         while True:
-            for unit in update["units"]:
-                name = unit["name"]
-                if shown.get(name, Phase.WAITING) == unit["phase"]:
-                    continue
-                is_first_change = name not in shown
-                if is_first_change and name not in announced and unit.get("interruption"):
-                    _warn_of_interruption(client, name, unit["interruption"])
-                _report(client, unit)
-                shown[name] = unit["phase"]
+            _report_changes(client, update, shown, announced)
             if update.get("done"):
                 break
             leader.check(update)  # It raises if no scheduler has been at work for long.
@@ -89,6 +80,21 @@ def follow(client: Client, update: Json, announced: Collection[str]) -> None:
     finally:
         client.cache.invalidate()
     _raise_failures(client, update["units"])
+
+
+def _report_changes(
+    client: Client, update: Json, shown: dict[str, str], announced: Collection[str]
+) -> None:
+    """Report each unit whose phase is not the one last `shown`, and record its new phase there."""
+    for unit in update["units"]:
+        name = unit["name"]
+        if shown.get(name, Phase.WAITING) == unit["phase"]:
+            continue
+        is_first_change = name not in shown
+        if is_first_change and name not in announced and unit.get("interruption"):
+            _warn_of_interruption(client, name, unit["interruption"])
+        _report(client, unit)
+        shown[name] = unit["phase"]
 
 
 def _warn_of_interruption(client: Client, name: str, reason: str) -> None:

@@ -115,19 +115,22 @@ def parse_window(start: str, length: str, zone: datetime.tzinfo) -> Window:
     return Window(time, max(span, _MIN_LENGTH), zone, weekday)
 
 
+def _weekday(word: str) -> int | None:
+    """Return the number of the day whose name begins with `word`, of at least three letters."""
+    if len(word) < 3:
+        return None
+    return next((day for day, name in enumerate(_DAYS) if name.startswith(word.lower())), None)
+
+
 def _start(text: str) -> tuple[int | None, datetime.time]:
     *days, clock = text.split() or [""]
     match = _TIME.fullmatch(clock)
-    weekdays = [
-        number
-        for number, name in enumerate(_DAYS)
-        if len(days) == 1 and len(days[0]) >= 3 and name.startswith(days[0].lower())
-    ]
-    has_unknown_day = days and not weekdays
+    weekday = _weekday(days[0]) if len(days) == 1 else None
+    has_unknown_day = days and weekday is None
     if match and not has_unknown_day:
         hour, minute = map(int, match.groups())
         if hour < 24 and minute < 60:
-            return (weekdays[0] if weekdays else None), datetime.time(hour, minute)
+            return weekday, datetime.time(hour, minute)
     raise WindowError(
         f"start {text!r} is not a valid time", 'use a time such as "14:00" or "Thu 23:00"'
     )

@@ -1,4 +1,7 @@
-"""The output formats of `rpm-ostree status` and `rpm-ostree db diff`."""
+"""The output formats of `rpm-ostree status` and `rpm-ostree db diff`.
+
+A *deployment* is rpm-ostree's word for a release that is staged, running, or in the other slot.
+"""
 
 from __future__ import annotations
 

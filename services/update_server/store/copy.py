@@ -38,11 +38,7 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
         await target.execute(table.delete())
     total = 0
     async with source.read() as conn:
-        # One transaction reads all tables, so that their rows are of the same moment.
-        if conn.dialect.name == "sqlite":
-            await conn.exec_driver_sql("BEGIN")
-        else:
-            await conn.execution_options(isolation_level="REPEATABLE READ")
+        await _begin_snapshot(conn)
         for reflected in target_schema.sorted_tables:
             # The target says which columns there are. `schema` has their types for both databases.
             declared = schema.metadata.tables[reflected.name]
@@ -57,6 +53,14 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
     if target.dialect.name == "postgresql":
         await _set_next_id(target, schema.audit, audit.NEXT_ID)
     return total
+
+
+async def _begin_snapshot(conn: AsyncConnection) -> None:
+    # One transaction reads all tables, so that their rows are of the same moment.
+    if conn.dialect.name == "sqlite":
+        await conn.exec_driver_sql("BEGIN")
+    else:
+        await conn.execution_options(isolation_level="REPEATABLE READ")
 
 
 async def _set_next_id(

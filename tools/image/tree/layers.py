@@ -3,6 +3,9 @@
 The format is that of layer.md in github.com/opencontainers/image-spec. Unlike other trees, the
 trees here have no nodes of the kind HARDLINK: every name of a file is a FILE node, and the names of
 one file have the same non-empty `target`. Any name can therefore be removed on its own.
+
+A *whiteout* is a member that removes something: `etc/.wh.motd` removes `etc/motd`, and the opaque
+one, `etc/.wh..wh..opq`, removes all that is in `etc`.
 """
 
 from __future__ import annotations
