@@ -108,12 +108,7 @@ class BucketTransaction(Transaction):
             self._bucket.put(self._receipt(self._base.data), _digest(self._base.data))
         if roots and self._bucket.get(key) != self._base:
             raise self._conflict()  # A root cannot be taken back, so look first.
-        for name, data in roots.items():
-            if not self.write_metadata(name, data):
-                raise RepositoryError(
-                    f"{self._metadata / name} differs from the one in the key directory",
-                    "copy it into the key directory; a published root is never replaced",
-                )
+        self._write_roots(roots)
         try:
             self._published = self._bucket.swap(key, timestamp, expected)
         except BucketError as error:  # Even a refusal may be that of a repeated request.
@@ -127,6 +122,14 @@ class BucketTransaction(Transaction):
 
     def undo(self) -> None:
         """Leave everything to the garbage collector."""
+
+    def _write_roots(self, roots: Mapping[str, bytes]) -> None:
+        for name, data in roots.items():
+            if not self.write_metadata(name, data):
+                raise RepositoryError(
+                    f"{self._metadata / name} differs from the one in the key directory",
+                    "copy it into the key directory; a published root is never replaced",
+                )
 
     def _receipt(self, timestamp: bytes) -> str:
         """Return the key under which the next publisher notes the digest of this version."""

@@ -67,6 +67,11 @@ def audit(session: Session, channel: str, offer: Offer, signers: Verifier) -> Au
     if record is None:
         evidence = weigh(offer.manifest.sha256, bundles.items(), signers)
         return Audit(overview(evidence.results), notes=evidence.rejected)
+    return _compare(record, bundles, channel, offer)
+
+
+def _compare(record: Record, bundles: dict[str, bytes], channel: str, offer: Offer) -> Audit:
+    """Compare the digests in a record with the signed results, which `bundles` has by name."""
     problems = []
     absent = 0
     for finding in record.findings:

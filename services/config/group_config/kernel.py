@@ -17,7 +17,7 @@ _SWAPPED = str.maketrans("./", "/.")
 
 
 def parameters(held: Iterable[str], wanted: FileCopies) -> Iterator[str]:
-    """Yield the paths in /proc/sys that the held files set; see sysctl.d(5)."""
+    """Yield the paths in /proc/sys that the config's files, `held`, set; see sysctl.d(5)."""
     for path in held:
         if path == HOSTNAME:
             yield "/proc/sys/kernel/hostname"
