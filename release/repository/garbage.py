@@ -87,17 +87,7 @@ def collect_garbage(
         state = load_state(store, roots)
         if state is None:
             return GcResult()
-        live = frozenset(live_files(state))
-        withdrawn_folders = withdrawn.folders(state)
-        not_live = store.sizes(store.metadata, live) | store.sizes(store.targets, live)
-        # The files that are neither live, nor kept for one of the reasons above.
-        sizes = {
-            path: size
-            for path, size in not_live.items()
-            if not is_root(path.rpartition("/")[2])
-            if not withdrawn.is_kept(path, withdrawn_folders)
-            if not (store.is_bucket and is_ahead(state, path))
-        }
+        sizes = _garbage_sizes(store, state)
         _upgrade_record(store)
         # Record first, so that a power cut does not restart the grace periods.
         due = _record_and_claim(store, sizes.keys(), now, keep)
@@ -111,6 +101,20 @@ def collect_garbage(
         if due:
             _release_claims(store, due, removed, now, keep)
     return GcResult(tuple(removed), freed, len(sizes) - len(removed))
+
+
+def _garbage_sizes(store: Store, state: State) -> dict[str, int]:
+    """Return the size of each file that is neither live, nor kept for another reason."""
+    live = frozenset(live_files(state))
+    withdrawn_folders = withdrawn.folders(state)
+    not_live = store.sizes(store.metadata, live) | store.sizes(store.targets, live)
+    return {
+        path: size
+        for path, size in not_live.items()
+        if not is_root(path.rpartition("/")[2])
+        if not withdrawn.is_kept(path, withdrawn_folders)
+        if not (store.is_bucket and is_ahead(state, path))
+    }
 
 
 def require_grace_period(repository: Repository, keep: datetime.timedelta) -> None:

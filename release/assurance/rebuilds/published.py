@@ -1,4 +1,7 @@
-"""Find the manifest and the source commit of a published release, in order to rebuild it."""
+"""Find the manifest and the source commit of a published release, in order to rebuild it.
+
+The commit comes from the release's *provenance*, the signed statement of how it was built.
+"""
 
 from dataclasses import dataclass
 
@@ -61,23 +64,28 @@ def find(repository: Repository, version: Version, signers: Verifier) -> Publish
 def find_in_session(session: Session, version: Version, signers: Verifier) -> PublishedRelease:
     """Like `find`, for a repository that is read as a machine reads it. Also raises TrustError."""
     for name in session.channel_names():
-        if session.channel(name).offer(version) is None:
-            continue
-        manifest_file = session.find(target_path(name, version, MANIFEST))
-        provenance_file = session.find(target_path(name, version, PROVENANCE))
-        if manifest_file and provenance_file:
-            bundle = parse_bundle(session.read(provenance_file), provenance_file.path)
-            statement = signers.check_statement(bundle, provenance_file.path)
-            if statement.predicate_type == PREDICATE:
-                manifest = parse_manifest(session.read(manifest_file), manifest_file.path)
-                return PublishedRelease(manifest, commit_of(statement), _brand(statement))
-        raise BundleError(f"{version} was published without provenance")
+        if session.channel(name).offer(version) is not None:
+            return _read_release(session, name, version, signers)
     channels = map(session.channel, session.channel_names())
     if any(gone.version == version for channel in channels for gone in channel.withdrawn):
         raise _withdrawn(version)
     raise NotPublishedError(
         f"no channel contains {version}", "list the releases", command="./strake log"
     )
+
+
+def _read_release(
+    session: Session, channel: str, version: Version, signers: Verifier
+) -> PublishedRelease:
+    manifest_file = session.find(target_path(channel, version, MANIFEST))
+    provenance_file = session.find(target_path(channel, version, PROVENANCE))
+    if manifest_file and provenance_file:
+        bundle = parse_bundle(session.read(provenance_file), provenance_file.path)
+        statement = signers.check_statement(bundle, provenance_file.path)
+        if statement.predicate_type == PREDICATE:
+            manifest = parse_manifest(session.read(manifest_file), manifest_file.path)
+            return PublishedRelease(manifest, commit_of(statement), _brand(statement))
+    raise BundleError(f"{version} was published without provenance")
 
 
 def find_withdrawn(session: Session, version: Version, signers: Verifier) -> PublishedRelease:

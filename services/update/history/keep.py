@@ -2,6 +2,9 @@
 
 History never prevents an update. If something cannot be saved, the update goes on and says so. Kept
 releases are deleted if a download needs their space.
+
+A *kept* release is an earlier one that is stored in /var, as deltas against the release that was
+running when it was saved.
 """
 
 from __future__ import annotations
@@ -124,10 +127,7 @@ class Keeper:
             self.store.discard_unfinished()
             self.store.kernel.unlink(missing_ok=True)
             local = inventory.take(self.machine, self.store)
-            inactive = inventory.inactive_release(self.machine)
-            counted_places = [Place.KEPT]
-            if inactive and self._has_run(inactive.entry):
-                counted_places.append(Place.SLOT)
+            counted_places = self._counted_places()
             earlier = [release for release in local if release.place in counted_places]
             earlier.sort(key=lambda release: bool(release.problem))  # unusable ones last
             wanted = {release.version for release in earlier[: self.limit]}
@@ -139,6 +139,13 @@ class Keeper:
             vulnerabilities.prune(self.store, [release.version for release in local])
         except (StrakeError, OSError) as error:
             print(f"old releases were not deleted: {error}", flush=True)
+
+    def _counted_places(self) -> list[Place]:
+        """Return the places whose releases count towards the limit."""
+        inactive = inventory.inactive_release(self.machine)
+        if inactive and self._has_run(inactive.entry):
+            return [Place.KEPT, Place.SLOT]
+        return [Place.KEPT]
 
     def floor(self) -> int:
         """Return the number of bytes that kept releases leave free."""

@@ -220,9 +220,8 @@ def _unknown_key(name: str, key: str) -> RebootRestriction:
         cause = f"{name}: the key {key} is unknown"
         remedy = f"did you mean {rebuilders.KEY}?"
         return RebootRestriction(cause, remedy, stops_updates=True, about_rebuilders=True)
-    nearest = next(
-        iter(difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), n=1, cutoff=0.6)), ""
-    )
+    matches = difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), n=1, cutoff=0.6)
+    nearest = matches[0] if matches else ""
     return RebootRestriction(
         f"{name}: the key {key} is unknown",
         f"did you mean {nearest}?" if nearest else "correct or remove it",

@@ -103,17 +103,21 @@ async def _age_out(db: Database, retention: Retention, now: float) -> None:
     async with db.write() as conn:
         await samples.thin(conn, now)
         await strays.age_out(conn, forget_before)
-        # `grants` has each group's running total of updates over time. The number within a period
-        # is the newest total minus the last total before that period. Of the rows that are older
-        # than the longest period, only each group's newest is therefore still needed.
-        later = grants.alias()
-        superseded = sa.exists().where(
-            later.c.app_id == grants.c.app_id,
-            later.c.group_id == grants.c.group_id,
-            later.c.time > grants.c.time,
-            later.c.time < now - MAX_PERIOD,
-        )
-        await conn.execute(grants.delete().where(grants.c.time < now - MAX_PERIOD, superseded))
+        await conn.execute(_deletion_of_old_grants(now))
+
+
+def _deletion_of_old_grants(now: float) -> sa.Delete:
+    # `grants` has each group's running total of updates over time. The number within a period is
+    # the newest total minus the last total before that period. Of the rows that are older than the
+    # longest period, only each group's newest is therefore still needed.
+    later = grants.alias()
+    superseded = sa.exists().where(
+        later.c.app_id == grants.c.app_id,
+        later.c.group_id == grants.c.group_id,
+        later.c.time > grants.c.time,
+        later.c.time < now - MAX_PERIOD,
+    )
+    return grants.delete().where(grants.c.time < now - MAX_PERIOD, superseded)
 
 
 async def _drop_empty_tallies(db: Database) -> None:

@@ -1,7 +1,8 @@
 """The reasons for which a machine may not have a version, even if its turn has come.
 
 A `Wait` is such a reason. An *order* is an operator's instruction that one machine get a version. A
-*barrier* is a release that a machine must install on its way to later ones.
+*barrier* is a release that a machine must install on its way to later ones. `source` is the
+release repository's channel that must have signed the version.
 """
 
 from __future__ import annotations
