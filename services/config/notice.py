@@ -56,12 +56,11 @@ def _find(clue: str, source: str, start: int) -> int:
         before = source[max(position - 16, 0) : position]
         end = position + len(clue)
         ends_word = not re.match(r"[\w/.-]", source[end : end + 1])
-        if ends_word:
-            if _ENTRY.search(before):
-                return position
-            starts_word = not re.match(r"[\w.-]", before[-1:])
-            if starts_word:
-                word_positions.append(position)
+        starts_word = not re.match(r"[\w.-]", before[-1:])
+        if ends_word and _ENTRY.search(before):
+            return position
+        if starts_word and ends_word:
+            word_positions.append(position)
         position = end
     return word_positions[0] if word_positions else start
 

@@ -126,12 +126,7 @@ class Device:
         try:
             netlink.call(_FAMILY, _SET_DEVICE, name + private_key + port)
             present = _allowed_ips(netlink.call(_FAMILY, _GET_DEVICE, name, dump=True))
-            changes = [_removal(key) for key in present if key not in peers]
-            for key, peer in peers.items():
-                has_other_subnets = present.get(key) != peer.subnets
-                if has_other_subnets or self._written.get(key) != peer:
-                    flags = _REPLACE_ALLOWED_IPS if has_other_subnets else 0
-                    changes.append(_update(key, peer, flags))
+            changes = self._changes(present, peers)
             for start in range(0, len(changes), _PEERS_PER_MESSAGE):
                 batch = nested(_PEERS, *changes[start : start + _PEERS_PER_MESSAGE])
                 netlink.call(_FAMILY, _SET_DEVICE, name + batch)
@@ -139,6 +134,17 @@ class Device:
             where = f"{backend.device} on UDP port {backend.port}"
             raise WireGuardError(f"cannot configure {where}: {error.strerror or error}") from error
         self._written = peers
+
+    def _changes(
+        self, present: Mapping[bytes, frozenset[IPv4Network]], peers: Mapping[bytes, Peer]
+    ) -> list[bytes]:
+        changes = [_removal(key) for key in present if key not in peers]
+        for key, peer in peers.items():
+            has_other_subnets = present.get(key) != peer.subnets
+            if has_other_subnets or self._written.get(key) != peer:
+                flags = _REPLACE_ALLOWED_IPS if has_other_subnets else 0
+                changes.append(_update(key, peer, flags))
+        return changes
 
 
 def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, frozenset[IPv4Network]]:
@@ -149,13 +155,17 @@ def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, frozenset[IPv4Network]
         for _, encoded in attributes(device.get(_PEERS, b"")):
             peer = dict(attributes(encoded))
             networks = by_key.setdefault(peer[_PUBLIC_KEY], set())
-            for _, allowed in attributes(peer.get(_ALLOWED_IPS, b"")):
-                fields = dict(attributes(allowed))
-                if fields[_IP_FAMILY] == _u16(socket.AF_INET):
-                    networks.add(
-                        IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), strict=False)
-                    )
+            networks.update(_ipv4_networks(peer.get(_ALLOWED_IPS, b"")))
     return {key: frozenset(networks) for key, networks in by_key.items()}
+
+
+def _ipv4_networks(allowed_ips: bytes) -> list[IPv4Network]:
+    ranges = (dict(attributes(allowed)) for _, allowed in attributes(allowed_ips))
+    return [
+        IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), strict=False)
+        for fields in ranges
+        if fields[_IP_FAMILY] == _u16(socket.AF_INET)
+    ]
 
 
 def _removal(key: bytes) -> bytes:

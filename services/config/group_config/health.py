@@ -138,6 +138,13 @@ class Watch:
         return self._judge(self._start)
 
     def _judge(self, names: Iterable[str]) -> list[str]:
+        problems = self._problems(names)
+        for name, problem in problems.items():
+            if name not in self._before.failing_units:
+                raise ConfigError(f"{problem}: see `journalctl -u {name}`")
+        return [f"as before, {problem}" for problem in problems.values()]
+
+    def _problems(self, names: Iterable[str]) -> dict[str, str]:
         states = self._system.units(names)
         problems = failing_units(states, self._system.now())
         for name, state in states.items():
@@ -149,10 +156,7 @@ class Watch:
             must_run = name in ESSENTIAL_UNITS and is_running(self._before.units[name])
             if must_run and not is_running(state):
                 problems.setdefault(name, f"{name} has stopped")
-        for name, problem in problems.items():
-            if name not in self._before.failing_units:
-                raise ConfigError(f"{problem}: see `journalctl -u {name}`")
-        return [f"as before, {problem}" for problem in problems.values()]
+        return problems
 
 
 def _restart_count(state: UnitState) -> int:

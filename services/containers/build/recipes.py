@@ -1,4 +1,4 @@
-"""How to install and start an application whose builder image has no s2i scripts.
+"""How to install and start an application whose builder image has no s2i (Source-to-Image) scripts.
 
 The rules follow the conventions of each language, so that the plain `python`, `node`, `ruby` and
 `golang` images work as builders. Commands are for /bin/sh, and run in `DIRECTORY`.

@@ -90,16 +90,7 @@ def prepared(
     name = name or f"gear-run-{container.name}-{os.urandom(4).hex()}"
     copy = container.anonymous()
     podman_secrets = secrets.of(replace(copy, name=name), variables)
-    # `provide` writes the units that the host lacks, and returns whether there were any.
-    if provide("slices"):
-        systemd.reload()
-    if copy.attachments and network_support.provide():
-        systemd.reload()
-    if copy.links:
-        links.prepare()
-    for network in copy.settings.networks:
-        for argv in networks.commands(network, copy.attachment(network.name)):
-            proc.run(argv, base=podman.system_environment())
+    _prepare_host(copy)
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:
         file = _variable_file(name)
@@ -123,6 +114,19 @@ def prepared(
             f"sha256:{copy.image_id}",
             *command,
         ]
+
+
+def _prepare_host(copy: Container) -> None:
+    # `provide` writes the units that the host lacks, and returns whether there were any.
+    if provide("slices"):
+        systemd.reload()
+    if copy.attachments and network_support.provide():
+        systemd.reload()
+    if copy.links:
+        links.prepare()
+    for network in copy.settings.networks:
+        for argv in networks.commands(network, copy.attachment(network.name)):
+            proc.run(argv, base=podman.system_environment())
 
 
 def abandoned() -> list[str]:

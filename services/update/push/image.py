@@ -3,6 +3,8 @@
 A development image often has the same version as the running one. With equal versions, the boot
 loader prefers the UKI with the higher name. So each pushed UKI gets a serial number that is higher
 than any on the disk, as in `acme_5.0.0push000002`.
+
+A UKI (unified kernel image) is the kernel with its command line, which describes the slot to boot.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The command `watch`: an Omaha client that runs a program for each new version."""
+"""The command `watch`: an Omaha client that runs a program for each new version.
+
+Omaha is the protocol in which machines ask the update server for updates, and report the results.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The versions that are halted in a group, because a rollout was stopped, cancelled or paused.
 
-A halt outlasts its rollout, and ends only when an operator asks for the version again. An update
-barrier is halted too if machines rolled it back.
+A halt outlasts its rollout, and ends only when an operator asks for the version again. A *barrier*,
+a version that machines must install before a later one, is halted too if they rolled it back.
 """
 
 from __future__ import annotations
