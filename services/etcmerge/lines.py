@@ -2,6 +2,8 @@
 
 A merge runs unattended, so it is stricter than diff3 about meaning: it gives up whenever both sides
 changed the same setting, even in different parts of the file. Comments never cause a conflict.
+
+`base` is the text that both sides started from, `image` is the release's, and `local` the owner's.
 """
 
 from __future__ import annotations
@@ -79,10 +81,13 @@ def merge(base: str, image: str, local: str) -> str | None:
         elif hunk.settings:
             return None
     # At the same position the image's lines come first, because the local ones may open a section.
+    return _patched(_local_spelling(old, own), [*accepted, *local_hunks])
+
+
+def _patched(unchanged: Sequence[str], hunks: Iterable[_Hunk]) -> str:
     result: list[str] = []
     position = 0
-    unchanged = _local_spelling(old, own)
-    for hunk in sorted([*accepted, *local_hunks], key=lambda hunk: (hunk.start, hunk.end)):
+    for hunk in sorted(hunks, key=lambda hunk: (hunk.start, hunk.end)):
         result += [*unchanged[position : hunk.start], *hunk.new]
         position = hunk.end
     return "".join([*result, *unchanged[position:]])

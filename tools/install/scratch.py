@@ -193,6 +193,10 @@ class ScratchRoot:
                 place.chmod(0o600)  # A package may have made it unreadable. `node` has its mode.
                 node = replace(node, blob=Blob.of_file(place))
             tree[path] = node
+        self._apply_capabilities(tree)
+        return tree
+
+    def _apply_capabilities(self, tree: dict[str, Node]) -> None:
         # The sandbox cannot set capabilities, so a mock of setcap has recorded each call as a path
         # and an argument. The argument `-r` removes the capabilities.
         for line in (self._exchange / "capabilities").read_text().splitlines():
@@ -200,7 +204,6 @@ class ScratchRoot:
             if path in tree:
                 xattrs = () if text == "-r" else ((CAPABILITY_XATTR, encode_capabilities(text)),)
                 tree[path] = replace(tree[path], xattrs=xattrs)
-        return tree
 
     def _listed(self) -> Iterator[tuple[str, str]]:
         """Yield each path that dpkg's database lists, with its package."""

@@ -150,6 +150,17 @@ class Qmp:
         self._events.append(Event(name, _dict(message.get("data")), at))
 
     def _read(self, deadline: float, expected: str = "a response") -> dict[str, Json]:
+        self._await_line(deadline, expected)
+        line, _, self._buffer = self._buffer.partition(b"\n")
+        try:
+            message = json.loads(line)
+        except ValueError as error:
+            raise QmpError(f"QEMU's monitor sent invalid JSON: {line[:80]!r}") from error
+        if not isinstance(message, dict):
+            raise QmpError(f"QEMU's monitor sent invalid JSON, not an object: {line[:80]!r}")
+        return message
+
+    def _await_line(self, deadline: float, expected: str) -> None:
         while b"\n" not in self._buffer:
             left = deadline - time.monotonic()
             if left <= 0 or not select.select([self._socket], [], [], left)[0]:
@@ -163,14 +174,6 @@ class Qmp:
             self._buffer += chunk
             if len(self._buffer) > _MAX_MESSAGE:
                 raise QmpError("QEMU's monitor sent a message that is too long")
-        line, _, self._buffer = self._buffer.partition(b"\n")
-        try:
-            message = json.loads(line)
-        except ValueError as error:
-            raise QmpError(f"QEMU's monitor sent invalid JSON: {line[:80]!r}") from error
-        if not isinstance(message, dict):
-            raise QmpError(f"QEMU's monitor sent invalid JSON, not an object: {line[:80]!r}")
-        return message
 
 
 def _dict(value: Json) -> dict[str, Json]:

@@ -65,17 +65,21 @@ def render(
         SubElement(
             element, "link", rel="alternate", href=f"{brand.channels[channel].rstrip('/')}/{page}"
         )
-        content = SubElement(element, "content", type="xhtml")
-        body = SubElement(content, "div", xmlns="http://www.w3.org/1999/xhtml")
-        _add(body, p=entry.text)
-        if entry.items:
-            listing = SubElement(body, "ul")
-            for item in entry.items[:MAX_ITEMS]:
-                _add(listing, li=item)
-        if more := len(entry.items[MAX_ITEMS:]):
-            _add(body, p=f"The VEX documents have {more:,} more, which are no more severe.")
+        _add_content(element, entry)
     data: bytes = tostring(feed, "utf-8", xml_declaration=True)
     return data + b"\n"
+
+
+def _add_content(element: Element, entry: _Entry) -> None:
+    content = SubElement(element, "content", type="xhtml")
+    body = SubElement(content, "div", xmlns="http://www.w3.org/1999/xhtml")
+    _add(body, p=entry.text)
+    if entry.items:
+        listing = SubElement(body, "ul")
+        for item in entry.items[:MAX_ITEMS]:
+            _add(listing, li=item)
+    if more := len(entry.items[MAX_ITEMS:]):
+        _add(body, p=f"The VEX documents have {more:,} more, which are no more severe.")
 
 
 def _of_withdrawals(

@@ -25,6 +25,16 @@ def require_pushable(tree: WorkTree) -> None:
         ) from error
 
 
+def _merged(tree: WorkTree, theirs: str, commit: str, branch: str) -> str:
+    try:
+        return tree.merged(theirs, commit, f"Merge a cut into {branch}")
+    except GitError as error:
+        raise RefusedError(
+            f"{branch} has moved during the cut, and cannot be merged with it",
+            "nothing was published; cut again from the branch's newest commit",
+        ) from error
+
+
 def push_commit(
     tree: WorkTree, commit: str, check_merge: Callable[[str], None] = lambda _: None
 ) -> None:
@@ -42,13 +52,7 @@ def push_commit(
         tree.try_fetch_origin()
         tip = commit
         if tree.resolve(theirs) and not tree.is_ancestor(theirs, commit):
-            try:
-                tip = tree.merged(theirs, commit, f"Merge a cut into {branch}")
-            except GitError as error:
-                raise RefusedError(
-                    f"{branch} has moved during the cut, and cannot be merged with it",
-                    "nothing was published; cut again from the branch's newest commit",
-                ) from error
+            tip = _merged(tree, theirs, commit, branch)
             check_merge(tip)
         try:
             tree.push(f"{tip}:refs/heads/{branch}")

@@ -3,6 +3,8 @@
 STATE is in use when a config is read, and the TPM releases its key only before systemd starts. So
 provisioning leaves a request and reboots, before it has stored anything of the config. preinit
 carries out the request with /usr/lib/strake/crypt-state, and the config is then applied.
+
+STATE is the partition at /state, and the ESP is the EFI system partition, which is not encrypted.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 As with Ignition, this happens before the rest of a config is applied, and the machine reboots. It
 reboots only if a file has changed, so an add-on that the firmware refuses causes no reboot loop.
+
+An *add-on* is an EFI file on the ESP (EFI system partition) whose arguments systemd-stub appends to
+the kernel's command line.
 """
 
 from __future__ import annotations

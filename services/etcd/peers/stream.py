@@ -92,20 +92,24 @@ async def dial(url: str, hello: Hello, context: ssl.SSLContext | None) -> Stream
         configure_socket(writer.get_extra_info("socket"))
         stream = Stream(reader, writer)
         try:
-            await _check_names(stream)
-            await stream.send(FrameKind.HELLO, hello.encode())
-            kind, body = await stream.next_frame()
-            if kind is FrameKind.GONE:
-                raise RemovedError(f"{url} refused: {body.decode('utf-8', 'replace')}")
-            if kind is FrameKind.REFUSED:
-                raise PeerError(f"{url} refused: {body.decode('utf-8', 'replace')}")
-            if kind is not FrameKind.WELCOME or not 0 < decode_welcome(body) <= VERSION:
-                raise PeerError(f"{url} sent an invalid handshake response")
+            await _handshake(stream, hello, url)
         except BaseException:
             writer.close()
             raise
     stream.allow_large()
     return stream
+
+
+async def _handshake(stream: Stream, hello: Hello, url: str) -> None:
+    await _check_names(stream)
+    await stream.send(FrameKind.HELLO, hello.encode())
+    kind, body = await stream.next_frame()
+    if kind is FrameKind.GONE:
+        raise RemovedError(f"{url} refused: {body.decode('utf-8', 'replace')}")
+    if kind is FrameKind.REFUSED:
+        raise PeerError(f"{url} refused: {body.decode('utf-8', 'replace')}")
+    if kind is not FrameKind.WELCOME or not 0 < decode_welcome(body) <= VERSION:
+        raise PeerError(f"{url} sent an invalid handshake response")
 
 
 async def _check_names(stream: Stream) -> None:

@@ -81,15 +81,7 @@ class RegistryLossGuard:
             stored_units, _ = await self._store.read("units/")
             known = bool(stored_units)
         if not known:
-            self._settled_at = now() + SETTLE_S
-            self.kept = {
-                name
-                for name, unit in local.items()
-                if unit.state.outcome is not Outcome.REFUSED
-                if not agrees(assigned.get(name), unit.state)
-            }
-            self._remember()
-            self._log_replacement()
+            self._keep_units(local, assigned)
         new_token = os.urandom(8).hex()
         await self._write(new_token, count=0, guards=())
         return known
@@ -161,6 +153,19 @@ class RegistryLossGuard:
                 is_ours = machine == self._machine_id and name in self.kept
                 if is_ours and changes.load(item.value or b"{}").get("discard"):
                     self._release(name, "an operator has discarded it")
+
+    def _keep_units(
+        self, local: Mapping[str, LocalUnit], assigned: Mapping[str, AssignedUnit]
+    ) -> None:
+        self._settled_at = now() + SETTLE_S
+        self.kept = {
+            name
+            for name, unit in local.items()
+            if unit.state.outcome is not Outcome.REFUSED
+            if not agrees(assigned.get(name), unit.state)
+        }
+        self._remember()
+        self._log_replacement()
 
     def _release(self, name: str, reason: str) -> None:
         log.info("no longer keeping %s: %s", name, reason)
