@@ -2,6 +2,8 @@
 
 A restore changes nothing until it has checked that no working cluster would be harmed. A drill
 restores into a temporary etcd, and changes nothing else.
+
+A *member* is a machine that runs etcd. Its *seed* has the cluster's settings and its CA.
 """
 
 from __future__ import annotations
@@ -77,15 +79,19 @@ def restore(flags: Arguments) -> int:
             )
     since = rfc3339(backup.manifest.time) if backup.manifest else "the snapshot"
     say(f"The cluster {seed.name} is running. Everything written after {since} is lost.")
+    _say_next_steps(address, members, restored.other_members)
+    new_member.advise(restored, address, flags.worker_grace)
+    return 0
+
+
+def _say_next_steps(address: str, members: Sequence[str], former_members: Sequence[str]) -> None:
     say("Evict the machines, and revoke the users, tokens and grants, that you had removed since")
-    if lost := [host for host in restored.other_members if host not in members]:
+    if lost := [host for host in former_members if host not in members]:
         say(f"Do not start etcd with its old data on {', '.join(lost)}: units would run twice")
     if members[1:]:
         say(f"Now run the same command on {', '.join(members[1:])}")
     else:
         say(f"To add members, run it on them with --members {address},THEIR-ADDRESS")
-    new_member.advise(restored, address, flags.worker_grace)
-    return 0
 
 
 def drill(flags: Arguments) -> int:

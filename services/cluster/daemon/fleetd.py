@@ -1,5 +1,7 @@
 """The fleetd process: its settings, and the tasks of the agent, the engine and the API.
 
+The *agent* runs this machine's units, and the *engine* schedules units across the cluster.
+
 A worker of a secure cluster runs no engine, and forwards API requests to a member. fleetd also
 hosts the features, such as the CA, DNS and backups. Each is supervised, so that its failure affects
 nothing else.
@@ -67,6 +69,18 @@ async def _extend_stop_timeout() -> None:
     while True:
         sd_notify(f"EXTEND_TIMEOUT_USEC={_STOP_EXTENSION_S * 1_000_000}")
         await asyncio.sleep(_STOP_EXTENSION_S / 6)
+
+
+async def _wind_down(systemd: Systemd, hosted: FeatureHost, agent: Agent) -> None:
+    """Prepare for the expiry of the lease, after which the scheduler starts the units elsewhere.
+
+    Units with `CutOff=stop` must not run twice, so they are stopped while the lease is still kept.
+    """
+    last_steps = [hosted.units.stop_cut_off_units()]
+    if await systemd.is_stopping(_LAST_TARGET):
+        last_steps.append(agent.report_shutdown())
+    async with running(agent.keep_lease(), _extend_stop_timeout()):
+        await until_first_error(*last_steps)
 
 
 class Daemon:
@@ -137,7 +151,6 @@ class Daemon:
             routes = [route for feature in active_features.values() for route in feature.routes]
             etcd_members = Members(hosted.etcd, self.settings.etcd)
             store = hosted.registry.store
-            units = hosted.units
             parts = (
                 agent.run(),
                 etcd_members.follow(),
@@ -148,22 +161,15 @@ class Daemon:
             )
             sd_notify("READY=1")
             async with asyncio.TaskGroup() as group:
-                monitor = group.create_task(units.monitor())
+                monitor = group.create_task(hosted.units.monitor())
                 tasks = [group.create_task(part) for part in parts]
                 await stop.wait()
                 sd_notify("STOPPING=1")
                 for task in tasks:
                     task.cancel()
-                # If fleet.service is only being restarted, the next fleetd renews this machine's
-                # lease, and nothing more is needed. If it is being stopped, the lease will expire,
-                # and the scheduler will start the units elsewhere. Units with `CutOff=stop` must
-                # not run twice, so fleetd stops them first, and keeps the lease meanwhile.
+                # After a mere restart, the next fleetd renews this machine's lease.
                 if await systemd.is_stopping(SERVICE):
-                    last_steps = [units.stop_cut_off_units()]
-                    if await systemd.is_stopping(_LAST_TARGET):
-                        last_steps.append(agent.report_shutdown())
-                    async with running(agent.keep_lease(), _extend_stop_timeout()):
-                        await until_first_error(*last_steps)
+                    await _wind_down(systemd, hosted, agent)
                 monitor.cancel()
         hosted.etcd.close()
 

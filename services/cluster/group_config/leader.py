@@ -1,7 +1,8 @@
 """The loop in which the engine's leader runs the rollout. It acts only on a change or a timeout.
 
 A rollout brings a new revision of a group's config to its machines, one at a time. `Snapshot` is a
-copy of the keys that it depends on, and `Rollout.step` turns that copy into transactions.
+copy of the keys that it depends on, and `Rollout.step` turns that copy into transactions. A
+*term* is the time for which this machine leads the engine, fleet's scheduler.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The settings with which a member's etcd overrides those of the open cluster's config.
 
-After `fleetctl secure`, a member still has the config from when its cluster was open, and applies
-it again at every boot. The overrides win because they are in an `EnvironmentFile=`, which takes
-precedence over every `Environment=`, and because their drop-in sorts last.
+After `fleetctl secure`, a member still has the config from when its cluster was *open*, without
+TLS, and applies it again at every boot. The overrides win because they are in an
+`EnvironmentFile=`, which takes precedence over every `Environment=`, and because their drop-in
+sorts last.
 """
 
 from __future__ import annotations
@@ -63,14 +64,17 @@ def transitional(
     for name, port in _LISTENERS.items():
         given = (running.get(name) or f"http://localhost:{port}").split(",")
         plain = [url.strip() for url in given if not url.strip().startswith("https:")]
-        at_standard_port = [url for url in map(urlsplit, plain) if url.port == port]
-        hosts = {url.hostname or "" for url in at_standard_port}
-        tls = [f"https://{url.netloc}" for url in at_standard_port]
-        tls += [
-            member_url(host, port) for host in dict.fromkeys(needed) if not _covers(hosts, host)
-        ]
-        variables[name] = ",".join((*plain, *tls))
+        variables[name] = ",".join((*plain, *_tls_urls(plain, port, needed)))
     return variables
+
+
+def _tls_urls(plain: Iterable[str], port: int, needed: Iterable[str]) -> list[str]:
+    """Return the twins of the `plain` URLs at `port`, and URLs for the other `needed` addresses."""
+    at_port = [url for url in map(urlsplit, plain) if url.port == port]
+    hosts = {url.hostname or "" for url in at_port}
+    twins = [f"https://{url.netloc}" for url in at_port]
+    uncovered = (host for host in dict.fromkeys(needed) if not _covers(hosts, host))
+    return twins + [member_url(host, port) for host in uncovered]
 
 
 def _covers(hosts: set[str], address: str) -> bool:

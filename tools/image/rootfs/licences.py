@@ -1,7 +1,8 @@
 """Collect the copyright notices of a tree's contents, before its documentation is dropped.
 
 Statically linked code has no copyright file in the package that contains it. Its notices come from
-`notices.json`, which is written together with the lock (see `tools.debian.source_lock`).
+`notices.json`, which is written together with the lock (see `tools.debian.source_lock`). A *source*
+is a Debian source package, written as `NAME VERSION`.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ def of_packages(
     if locked:
         locked_texts, _ = _load(locked)
         texts |= locked_texts
-    linked_into: dict[origins.Source, list[str]] = {}
+    linked_into: dict[origins.Source, list[str]] = {}  # The packages with each source's code.
     for name, control in controls.items():
         for source in origins.embedded(control):
             linked_into.setdefault(source, []).append(name)
