@@ -6,6 +6,7 @@ Inputs: `uki`, `slot` and `bios` (the outputs of those steps), `kernel`, `layout
 Outputs: disk.raw.zst, image.json (partitions and digests), and copies of root.slot, slot.json,
 strake.efi, uki.json, bzImage and the kernel's initrd, if it has one.
 
+The UKI (unified kernel image) is strake.efi, and the *root slot* is the root partition's content.
 The step needs no mount, no loop device and no root privileges.
 """
 

@@ -151,6 +151,14 @@ def key_files(keyring: Keyring, keys: RoleKeys, trusted_root: bytes | None) -> d
     Raises:
         KeysError: a qualifier is the same key as one with another role.
     """
+    _require_separate_qualifiers(keyring, keys)
+    files = {key_file(key): _pem(key) for role in _KEY_FILE_ROLES for key in keys[role]}
+    if keyring.keyless and trusted_root is not None:
+        files["trusted_root.json"] = trusted_root
+    return files
+
+
+def _require_separate_qualifiers(keyring: Keyring, keys: RoleKeys) -> None:
     for role in (*ROLES, *keyring.lines, REBUILDERS):
         others = {key.keyval["public"] for key in keys[role]}
         for key in keys[QUALIFIERS]:
@@ -160,10 +168,6 @@ def key_files(keyring: Keyring, keys: RoleKeys, trusted_root: bytes | None) -> d
                     f"be a key of {role}",
                     "give it a key of its own",
                 )
-    files = {key_file(key): _pem(key) for role in _KEY_FILE_ROLES for key in keys[role]}
-    if keyring.keyless and trusted_root is not None:
-        files["trusted_root.json"] = trusted_root
-    return files
 
 
 def key_file(key: Key) -> str:

@@ -194,12 +194,7 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
             connection.sendall(request.encode())
             if not (head := _response_head(connection)):
                 return None
-            is_upgraded = head.split()[1:2] == [b"101"]  # HTTP/1.1 101 Switching Protocols
-            if not is_upgraded:
-                server = "podman" if b"libpod" in head.lower() else "the server"
-                raise DaemonError(
-                    f"{server} at {address} has no BuildKit", "use buildkitd or Docker Engine"
-                )
+            _require_upgraded(head, address)
             connection.settimeout(None)
             stack.pop_all()  # The caller closes the connection.
             return connection
@@ -210,6 +205,15 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
         raise DaemonError(
             f"cannot connect to {address}: {error.strerror or error}", hint
         ) from error
+
+
+def _require_upgraded(head: bytes, address: str) -> None:
+    is_upgraded = head.split()[1:2] == [b"101"]  # HTTP/1.1 101 Switching Protocols
+    if not is_upgraded:
+        server = "podman" if b"libpod" in head.lower() else "the server"
+        raise DaemonError(
+            f"{server} at {address} has no BuildKit", "use buildkitd or Docker Engine"
+        )
 
 
 def _response_head(connection: socket.socket) -> bytes:

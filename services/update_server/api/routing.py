@@ -156,16 +156,20 @@ class _Route(APIRoute):
                 raise InvalidError("this request takes no body")
         if request.query_params and not self.dependant.query_params:
             raise InvalidError(f"unknown query parameter {next(iter(request.query_params))}")
-        # The body has been consumed, so it is replayed for FastAPI.
-        pending = [{"type": "http.request", "body": body}]
+        return _replayed_as_json(request, body)
 
-        async def receive() -> Message:
-            return pending.pop() if pending else await request.receive()
 
-        # The body is JSON whatever its label, because `curl -d` labels it as a form.
-        headers = [pair for pair in request.scope["headers"] if pair[0] != b"content-type"]
-        request.scope["headers"] = [*headers, (b"content-type", b"application/json")]
-        return Request(request.scope, receive)
+def _replayed_as_json(request: Request, body: bytes) -> Request:
+    # The body has been consumed, so it is replayed for FastAPI.
+    pending = [{"type": "http.request", "body": body}]
+
+    async def receive() -> Message:
+        return pending.pop() if pending else await request.receive()
+
+    # The body is JSON whatever its label, because `curl -d` labels it as a form.
+    headers = [pair for pair in request.scope["headers"] if pair[0] != b"content-type"]
+    request.scope["headers"] = [*headers, (b"content-type", b"application/json")]
+    return Request(request.scope, receive)
 
 
 async def _read(request: Request) -> bytes:
