@@ -3,6 +3,8 @@
 Like dpkg-divert, this sends all reads and writes of a held path to its original. The platform's
 config, which is applied at every boot, therefore cannot undo the cluster's, and its latest version
 of a file is what comes back when the cluster's config lets go of it.
+
+A path is *held* while the cluster's config manages it. Its *original* is the copy kept meanwhile.
 """
 
 from __future__ import annotations

@@ -39,13 +39,7 @@ def recorded(entry: Entry) -> Iterator[Path]:
     """
     paths.make_directory(DIRECTORY)
     top = paths.real(DIRECTORY)
-    for leftover in leftovers():
-        shutil.rmtree(leftover, ignore_errors=True)
-    kept_records = _KEPT - 1  # This build adds one.
-    for old in sorted(top.glob("*.json"))[:-kept_records]:
-        has_work_directory = old.with_suffix("").exists()
-        if not has_work_directory:
-            old.unlink(missing_ok=True)
+    _remove_old_builds(top)
     work = top / str(time.time_ns())
 
     def save() -> None:
@@ -67,15 +61,29 @@ def recorded(entry: Entry) -> Iterator[Path]:
             raise
         finally:
             entry["Finished"] = rfc3339(time.time())
-            for child in work.iterdir():
-                if child.is_dir():
-                    files.remove_tree(child)
-                else:
-                    child.unlink()
+            _empty(work)
             # A full disk must not hide the build's own outcome.
             with suppress(OSError):
                 save()
             work.rmdir()
+
+
+def _remove_old_builds(top: Path) -> None:
+    for leftover in leftovers():
+        shutil.rmtree(leftover, ignore_errors=True)
+    kept_records = _KEPT - 1  # This build adds one.
+    for old in sorted(top.glob("*.json"))[:-kept_records]:
+        has_work_directory = old.with_suffix("").exists()
+        if not has_work_directory:
+            old.unlink(missing_ok=True)
+
+
+def _empty(work: Path) -> None:
+    for child in work.iterdir():
+        if child.is_dir():
+            files.remove_tree(child)
+        else:
+            child.unlink()
 
 
 def entries() -> list[Entry]:

@@ -55,6 +55,16 @@ def recorded_source(location: str) -> str:
     return f"{without_secrets(url)}?sha256={digest}"
 
 
+def _is_named(image: Image, reference: str) -> bool:
+    # `app:1.0,os=linux` is short for `app,version=1.0,os=linux`.
+    name, *pairs = reference.replace(":", ",version=", 1).split(",")
+    if image.manifest["name"] != name:
+        return False
+    labels = {"version": "latest", **manifest.labels(image.manifest)}
+    parts = (pair.partition("=") for pair in pairs)
+    return all(labels.get(label) == value for label, _, value in parts)
+
+
 class Store:
     def __init__(self, data: Path) -> None:
         self._directory = data / "images"
@@ -79,17 +89,7 @@ class Store:
             if len(matches) > 1:
                 raise StrakeError(f"the image ID {reference} is ambiguous", "give more digits")
         else:
-            # `app:1.0,os=linux` is short for `app,version=1.0,os=linux`.
-            name, *pairs = reference.replace(":", ",version=", 1).split(",")
-            parts = (pair.partition("=") for pair in pairs)
-            wanted_labels = {(label, value) for label, _, value in parts}
-            matches = [
-                image
-                for image in self.all()
-                if image.manifest["name"] == name
-                and wanted_labels
-                <= {"version": "latest", **manifest.labels(image.manifest)}.items()
-            ]
+            matches = [image for image in self.all() if _is_named(image, reference)]
         return matches[-1] if matches else None
 
     def fetched_from(self, url: str) -> Image | None:
