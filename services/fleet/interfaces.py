@@ -1,4 +1,8 @@
-"""The IP addresses of this machine, and which of them a member uses."""
+"""The IP addresses of this machine, and which of them a member uses.
+
+A *member* is a machine that runs etcd. The *platform* is the cloud or hypervisor, whose addresses
+for this machine are in /etc/environment.
+"""
 
 from __future__ import annotations
 

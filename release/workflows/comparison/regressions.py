@@ -112,19 +112,27 @@ def reopened(
     A vulnerability that only `new` has ever had is no regression, since almost every new kernel has
     some.
     """
-    package_by_id = {}
+    package_by_id: dict[str, str] = {}
     for by_flavor in earlier:
         for flavor in by_flavor.keys() & old.assessments.keys() & new.assessments.keys():
-            earlier_assessment = by_flavor[flavor]
-            for name in earlier_assessment.by_id.keys() & new.assessments[flavor].by_id.keys():
-                # An assessment from before the CVE was published cannot list it. So `is_free_of`
-                # needs a time at which the CVE was known.
-                if old.assessments[flavor].is_free_of(name, known_at=earlier_assessment.as_of):
-                    package_by_id[name] = new.assessments[flavor].by_id[name][0].package
+            package_by_id |= _fixed_in_between(
+                by_flavor[flavor], old.assessments[flavor], new.assessments[flavor]
+            )
     return [
         Regression(Kind.VULNERABILITY, name, f"{name} in {package} would be open again")
         for name, package in sorted(package_by_id.items())
     ]
+
+
+def _fixed_in_between(earlier: Assessment, old: Assessment, new: Assessment) -> dict[str, str]:
+    """Return the package of each vulnerability that `earlier` and `new` have, but `old` has not."""
+    # An assessment from before the CVE was published cannot list it. So `is_free_of` needs a time
+    # at which the CVE was known.
+    return {
+        name: new.by_id[name][0].package
+        for name in earlier.by_id.keys() & new.by_id.keys()
+        if old.is_free_of(name, known_at=earlier.as_of)
+    }
 
 
 def listing(regressions: Sequence[Regression]) -> str:

@@ -1,5 +1,7 @@
 """Run the checks of a qualification that have no result yet, one after another.
 
+The *subject* is the release under test. A *cut* is the command that builds and publishes a release.
+
 `./strake qualify` and a cut get a `Run` from `runs`, and call `Run.complete`. It writes:
 
     DIRECTORY/results/              one result per finished check
@@ -143,12 +145,7 @@ class Run:
                 self._run(job, setting, f"[{number}/{len(pending)}] {job.name}")
                 self.write_reports()
                 if changed := before - setting.file_states():
-                    paths = sorted(path for path, _, _ in changed)
-                    problem = f"the check {job.name} has changed {paths[0].name}"
-                    if not all(path.is_relative_to(subject) for path in paths):
-                        hint = "let it work on a copy, because a cut publishes these files"
-                        raise QualifyError(problem, hint)
-                    progress.log(f"{problem}, so later checks get new copies")
+                    _report_changed_files(job, sorted(path for path, _, _ in changed), subject)
                     prepared.close()
                     shutil.rmtree(subject)
                     setting = None
@@ -227,6 +224,14 @@ class Run:
             output = self._output_of_failure(job) if finding.status is Status.FAILED else ""
             rows.append(report.Row(finding, job.row.summary, seconds, output))
         report.write(self.directory, self.title, rows, self.theme)
+
+
+def _report_changed_files(job: Job, paths: Sequence[Path], subject: Path) -> None:
+    """Log that a check has changed copies in `subject`. Raises QualifyError for other files."""
+    problem = f"the check {job.name} has changed {paths[0].name}"
+    if not all(path.is_relative_to(subject) for path in paths):
+        raise QualifyError(problem, "let it work on a copy, because a cut publishes these files")
+    progress.log(f"{problem}, so later checks get new copies")
 
 
 @contextmanager

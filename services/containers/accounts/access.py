@@ -174,11 +174,15 @@ def _prepare_host() -> None:
     if not re.fullmatch(r"[\w./+-]+", program):
         raise ApiError(f"a sudoers file cannot name {program}", "install gear in a plainer path")
     if provide("ssh") and proc.run(["sshd", "-t"], check=False).returncode == 0:
-        # A reload ends an sshd that was started by its socket. A restart ends no session.
-        for unit in ("ssh.service", "sshd.service"):
-            if systemd.running([unit]):
-                systemd.restart(unit)
-                break
+        _restart_sshd()
+
+
+def _restart_sshd() -> None:
+    # A reload ends an sshd that was started by its socket. A restart ends no session.
+    for unit in ("ssh.service", "sshd.service"):
+        if systemd.running([unit]):
+            systemd.restart(unit)
+            break
 
 
 def _create_account(target: Target) -> None:

@@ -118,6 +118,15 @@ async def _serve_member(
     node = Node(config, settings_of(config), data, machine, start_state, contexts, ports.flush)
     if runtime_directory := os.environ.get("RUNTIME_DIRECTORY"):
         node.alarm_report.directory = Path(runtime_directory)
+    _warn_if_v2_lacks_compaction(config)
+    await node.start(peer_sockets)
+    try:
+        return await _run_node(config, node, ports, stopped)
+    finally:
+        await node.stop()
+
+
+def _warn_if_v2_lacks_compaction(config: Config) -> None:
     compaction_is_off = config.compaction == Compaction()
     if config.extra["enable_v2"] and compaction_is_off:
         log.warning(
@@ -125,11 +134,6 @@ async def _serve_member(
             "store is full",
             extra={"fields": {"hint": "set --auto-compaction-retention, for example to 1h"}},
         )
-    await node.start(peer_sockets)
-    try:
-        return await _run_node(config, node, ports, stopped)
-    finally:
-        await node.stop()
 
 
 async def _run_node(

@@ -56,17 +56,21 @@ def check_variable(name: str, value: str) -> None:
 def doubts(name: str, value: str) -> Iterator[str]:
     """Yield what is probably a mistake in a value that fleetd accepts for the setting `name`."""
     if name == "metadata":
-        first_values: dict[str, str] = {}
-        for pair in filter(str.strip, unquoted(value).split(",")):
-            key, _, text = map(str.strip, pair.partition("="))
-            if not text:
-                yield f"{key} has no value, so the machine does not have this key"
-            elif first_values.setdefault(key, text) != text:
-                yield f"{key} has two values, and only the last one counts"
-            elif warning := merged_pairs(key, text):
-                yield warning
+        yield from _metadata_doubts(unquoted(value))
     elif PARSERS.get(name) is _servers and re.search(r"://[^,]*://", value):
         yield "two URLs are read as one: separate them with commas"
+
+
+def _metadata_doubts(pairs: str) -> Iterator[str]:
+    first_values: dict[str, str] = {}
+    for pair in filter(str.strip, pairs.split(",")):
+        key, _, text = map(str.strip, pair.partition("="))
+        if not text:
+            yield f"{key} has no value, so the machine does not have this key"
+        elif first_values.setdefault(key, text) != text:
+            yield f"{key} has two values, and only the last one counts"
+        elif warning := merged_pairs(key, text):
+            yield warning
 
 
 def _list(text: str) -> tuple[str, ...]:

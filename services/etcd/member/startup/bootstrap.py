@@ -3,6 +3,8 @@
 Each initial member of a new cluster writes an identical first snapshot, which contains the members
 from the flags, and starts its log after that snapshot. A joining member starts with an empty log
 and receives a snapshot from the leader. `lost_data` refuses either if it has run before.
+
+An initial member is *unconfirmed* until it has passed `lost_data.confirm`.
 """
 
 from __future__ import annotations
@@ -97,12 +99,19 @@ async def prepare(
     if config.join_existing:
         return await _join(config, data, machine, fetch_members)
     if discover is not None:
-        own_id = member_id(config.advertise_peer_urls, config.token)
-        config = await discover(config, lambda: data.mark_unconfirmed(own_id))
-        if data.unconfirmed() != own_id:
-            # Without the mark, the token was already full, so this member may have run before.
-            await _check_used_token(config, own_id, fetch_members)
+        config = await _discover_members(config, data, discover, fetch_members)
     return await _create_cluster(config, data, machine, fetch_members)
+
+
+async def _discover_members(
+    config: Config, data: DataDir, discover: Discover, fetch_members: FetchMembers
+) -> Config:
+    own_id = member_id(config.advertise_peer_urls, config.token)
+    config = await discover(config, lambda: data.mark_unconfirmed(own_id))
+    if data.unconfirmed() != own_id:
+        # Without the mark, the token was already full, so this member may have run before.
+        await _check_used_token(config, own_id, fetch_members)
+    return config
 
 
 def _is_unconfirmed(data: DataDir) -> bool:

@@ -86,12 +86,10 @@ class Tree:
         index = self.index + 1
         siblings = self.children()
         for name in parts[:-1]:
-            children = siblings.setdefault(
-                name, Node(children={}, created=index, modified=index)
-            ).children
-            if children is None:
+            parent = siblings.setdefault(name, Node(children={}, created=index, modified=index))
+            if parent.children is None:
                 return False
-            siblings = children
+            siblings = parent.children
         old = siblings.get(parts[-1])
         if old is not None:
             may_replace = replace and old.children is None  # a directory is never replaced
