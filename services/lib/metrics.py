@@ -135,7 +135,7 @@ class Registry:
 
 def format_number(value: float) -> str:
     """Format a number as the Go client library does."""
-    if value == int(value) and abs(value) < 1e21:
+    if abs(value) < 1e21 and value == int(value):
         return str(int(value)) if abs(value) < 1e6 else _exponent(value)
     return repr(value)
 

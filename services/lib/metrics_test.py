@@ -22,6 +22,6 @@ def test_metrics_are_in_the_text_format() -> None:
     assert 'etcd_c{to="a\\"b"} 3\n' in text
 
 
-@given(st.floats(allow_nan=False, allow_infinity=False))
+@given(st.floats(allow_nan=False))
 def test_metric_values_round_trip(value: float) -> None:
     assert float(format_number(value)) == pytest.approx(value)

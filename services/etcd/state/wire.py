@@ -239,7 +239,7 @@ def read_put(raw: bytes) -> Put:
             elif tag in (0x18, 0x20, 0x28, 0x30):  # the lease, or one of the flags
                 start = pos + 1
                 number, pos = read_varint(raw, start)
-                if pos > start + _MAX_VARINT:
+                if pos > start + _MAX_VARINT or number >> 64:
                     return _read_put_fallback(raw)
                 if tag == _LEASE_TAG:
                     lease = number

@@ -67,6 +67,7 @@ def test_put_with_duplicate_fields(first: rpc_pb2.PutRequest, second: rpc_pb2.Pu
 @example(b"\x0a\x05abc")
 @example(b"\x7a\x01x\x0a\x01k")
 @example(b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01")
+@example(b"\x18\xff\xff\xff\xff\xff\xff\xff\xff\xff\x03")
 def test_put_of_any_bytes(raw: bytes) -> None:
     try:
         expected = wire.put_from_proto(parser(rpc_pb2.PutRequest)(raw), raw)
