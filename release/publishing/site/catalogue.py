@@ -146,22 +146,24 @@ def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterat
         listed = supplements.get(target_path(entry.channel, VULNERABILITIES, name))
         if listed is None:
             continue
-        about = {"version": str(entry.version), "flavor": flavor}
-        documents = (
-            (
-                "OpenVEX" if path.endswith(names.OPENVEX_SUFFIX) else "CSAF",
-                path.rpartition("/")[2],
-                f"targets/{supplement.location}",
-            )
-            for path, supplement in supplements.items()
-            if path.startswith(target_path(entry.channel, ADVISORIES, ""))
-            and about.items() <= supplement.fields.items()
-        )
+        documents = _documents(entry, flavor, supplements)
         try:
             assessment = _assessment(targets / listed.location)
         except StrakeError, OSError:
             assessment = None
         yield Advisory(flavor, assessment, tuple(sorted(documents, reverse=True)))
+
+
+def _documents(
+    entry: Entry, flavor: str, supplements: Supplements
+) -> Iterator[tuple[str, str, str]]:
+    """Yield the format, the file name and the URL of each document about a release's flavor."""
+    about = {"version": str(entry.version), "flavor": flavor}
+    folder = target_path(entry.channel, ADVISORIES, "")
+    for path, supplement in supplements.items():
+        if path.startswith(folder) and about.items() <= supplement.fields.items():
+            kind = "OpenVEX" if path.endswith(names.OPENVEX_SUFFIX) else "CSAF"
+            yield kind, path.rpartition("/")[2], f"targets/{supplement.location}"
 
 
 @functools.lru_cache(maxsize=128)

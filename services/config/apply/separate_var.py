@@ -1,7 +1,8 @@
 """Plans the move of /var to a file system of its own.
 
 /var is in use when a config is read. So provisioning prepares the disks, leaves a request and
-reboots. /usr/lib/strake/mount-var copies /var, and the config is then applied.
+reboots. /usr/lib/strake/mount-var copies /var, and the config is then applied. STATE is the
+machine's writable partition, which has /var until then.
 """
 
 from __future__ import annotations

@@ -94,9 +94,11 @@ def parse(rows: Iterable[Row], system_nodes: Iterable[str] = ()) -> list[Device]
         if any(d.node in nodes or _SYSTEM_MOUNTS.intersection(d.mounts) for d in disk.walk())
     ]
     system_wwns = {disk.wwn for disk in system_disks if disk.wwn}
-    return [
-        _as_system(d) if d in system_disks or d.wwn in system_wwns else d for d in disks if d.size
-    ]
+
+    def is_system(disk: Device) -> bool:
+        return disk in system_disks or disk.wwn in system_wwns
+
+    return [_as_system(disk) if is_system(disk) else disk for disk in disks if disk.size]
 
 
 def updated(rows: Iterable[Row], columns: Mapping[str, Row]) -> list[Row]:

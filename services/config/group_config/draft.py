@@ -41,20 +41,23 @@ class Draft(Simulation):
         """Put the held paths into a new directory. Raises OSError."""
         copies.directory.mkdir()
         for path in self.held:
-            if (node := self.node(path)) is None:
-                continue
-            slot = copies.slot(path)
-            if node.kind == "link":
-                slot.symlink_to(self.readlink(path))
-            elif node.kind == "directory":
-                slot.mkdir()
-            else:
-                files.write_synced(slot, self.content(path))
-            if os.geteuid() == 0:
-                os.lchown(slot, node.uid, node.gid)
-            if node.kind != "link":
-                slot.chmod(node.mode)
+            node = self.node(path)
+            if node is not None:
+                self._save_copy(path, node, copies)
         files.sync_directory(copies.directory)
+
+    def _save_copy(self, path: str, node: Node, copies: FileCopies) -> None:
+        copy = copies.slot(path)
+        if node.kind == "link":
+            copy.symlink_to(self.readlink(path))
+        elif node.kind == "directory":
+            copy.mkdir()
+        else:
+            files.write_synced(copy, self.content(path))
+        if os.geteuid() == 0:
+            os.lchown(copy, node.uid, node.gid)
+        if node.kind != "link":
+            copy.chmod(node.mode)
 
 
 class _BeforeUsers(Simulation):

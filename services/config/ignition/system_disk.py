@@ -1,4 +1,7 @@
-"""Validates further partitions on the system disk, and a separate /var."""
+"""Validates further partitions on the system disk, and a separate /var.
+
+A `tree` is an Ignition config as parsed JSON. STATE is the system disk's writable partition.
+"""
 
 from __future__ import annotations
 

@@ -3,7 +3,8 @@
 The rollout notes its changes in a `Journal`, and `Undo` reverses them. For example, a rollout has
 moved db-1 and its volume from host1 to host2, and has replaced web-1, whose new version exits. The
 undo deletes db-1 on host2, copies the volume back with all new writes, and restores db-1 and then
-web-1. A release step cannot be undone.
+web-1. A release step cannot be undone: that is a command, such as a migration, which
+runs once in the new version before the switch.
 """
 
 from __future__ import annotations
@@ -163,11 +164,13 @@ class Undo:
         - The container has gained a writable mount that another container had before this run
           stopped or changed that other container. For example, /srv/db has gone from old-1 to db-1.
         """
-        if any(
-            (step.machine, volume) in self.journal.copied_volumes
-            for volume in step.new_container.named_volumes
-        ):
-            return True
+        return self._mounts_copied_volume(step) or self._has_taken_mount(step)
+
+    def _mounts_copied_volume(self, step: Step) -> bool:
+        volumes = step.new_container.named_volumes
+        return any((step.machine, volume) in self.journal.copied_volumes for volume in volumes)
+
+    def _has_taken_mount(self, step: Step) -> bool:
         installed = step.installed
         old_mounts = installed.container.mounts if installed and installed.running else ()
         gained = [

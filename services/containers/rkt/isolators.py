@@ -1,4 +1,7 @@
-"""An app's limits and privileges: its manifest's isolators, and the flags that replace them."""
+"""An app's limits and privileges: its manifest's isolators, and the flags that replace them.
+
+An *isolator* is a named restriction, such as `resource/memory` with the value `{"limit": "50M"}`.
+"""
 
 from __future__ import annotations
 

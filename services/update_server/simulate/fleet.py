@@ -101,10 +101,18 @@ class Fleet:
     async def _deliver(
         self, machine: SimulatedMachine, app: omaha.AppRequest
     ) -> omaha.UpdateCheck | None:
+        answer = await self._send_until_answered(app)
+        if app.update_check:
+            self.checks += 1
+        for event in app.events:
+            self.events[event.kind] += 1
+            self._on_event(machine, event)
+        return answer
+
+    async def _send_until_answered(self, app: omaha.AppRequest) -> omaha.UpdateCheck | None:
         while True:
             try:
-                answer = await self._client.send(app)
-                break
+                return await self._client.send(app)
             except _TransientError as error:
                 if not self._client.has_connected:
                     raise
@@ -112,12 +120,6 @@ class Fleet:
                     self._on_trouble(error.message)
                 self.retries[error.message] += 1
                 await asyncio.sleep(error.retry_s)
-        if app.update_check:
-            self.checks += 1
-        for event in app.events:
-            self.events[event.kind] += 1
-            self._on_event(machine, event)
-        return answer
 
 
 class _Client:
