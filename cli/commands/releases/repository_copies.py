@@ -24,7 +24,12 @@ from cli.options.release_options import (
 from cli.paths import resolve_from_caller
 from cli.progress.builds import log
 from cli.progress.byte_bar import DelayedProgressBar
-from cli.publication import may_be_served_elsewhere, send_copy, update_served_copies
+from cli.publication import (
+    CommandRepository,
+    may_be_served_elsewhere,
+    send_copy,
+    update_served_copies,
+)
 from release.assurance import rebuilds
 from release.assurance.qualification.evidence import RESULTS
 from release.repository import DamagedError, Repository, RepositoryError, recovery
@@ -222,7 +227,7 @@ def _take_copies(
     return paths_in_copies
 
 
-def _go_on_from_backup(repo: Repository, *, pause: bool) -> None:
+def _go_on_from_backup(repo: CommandRepository, *, pause: bool) -> None:
     change = recovery.move_past_lost_state(repo, now(), log, pause=pause)
     repo.deliver(click.get_current_context().params)
     print_effect(change, dry_run=False)

@@ -2,7 +2,7 @@
 
 Each release publishes its own *build* of an extension, and the store keeps the builds by release.
 A published image that the owner has copied in by hand is *adopted*: the machine then keeps it up to
-date. The *managed* extensions are the enabled and the copied ones.
+date. `ExtensionInventory.managed` says which extensions are *managed*.
 """
 
 from __future__ import annotations

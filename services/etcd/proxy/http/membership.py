@@ -184,8 +184,9 @@ class Membership:
             if members.cluster == self._cluster:
                 self._strays.discard(url)
                 continue
-            problems[url] = f"it is in cluster {members.cluster}, not in {self._cluster}"
-            self._ignore_stray(url, members, problems[url])
+            problem = f"it is in cluster {members.cluster}, not in {self._cluster}"
+            problems[url] = problem
+            self._ignore_stray(url, members, problem)
         if best is None:
             raise PeerError("; ".join(f"{url}: {problems[url]}" for url in sorted(problems)))
         return best
