@@ -81,9 +81,10 @@ def _post(settings: Settings, url: str, body: bytes) -> bytes:
 
 def _repository_login(settings: Settings, url: str) -> tuple[str, str] | None:
     """Return the repository's login, unless the update server is on another host."""
-    repository = settings.server if urls.is_http_url(settings.server) else url
+    servers = [settings.server] if settings.server else settings.servers.values()
+    origins = {_origin(server) for server in servers if urls.is_http_url(server)}
     login = settings.user, settings.password
-    return login if any(login) and _origin(repository) == _origin(url) else None
+    return login if any(login) and _origin(url) in origins else None
 
 
 def _origin(url: str) -> tuple[str, str]:

@@ -49,6 +49,10 @@ def ask(server, **keys):
     return exchange(settings, settings.update_server_url(), omaha.Request((APP,)))
 
 
+LOGIN = {"DOWNLOAD_USER": "a", "DOWNLOAD_PASSWORD": "b"}
+ELSEWHERE = {"UPDATE_SERVER": "http://{}/v1/update/"}
+
+
 @pytest.mark.parametrize(
     ("keys", "authorization"),
     [
@@ -57,6 +61,9 @@ def ask(server, **keys):
         ({"SERVER": "http://a:b@{}/v1/update/"}, "Basic YTpi"),
         ({"UPDATE_SERVER": "http://a:b@{}/v1/update/"}, "Basic YTpi"),
         ({"SERVER": "http://a:b@mirror.invalid", "UPDATE_SERVER": "http://{}/v1/update/"}, None),
+        ({**LOGIN, "SERVER": "oci://registry.invalid/os", **ELSEWHERE}, None),
+        ({**LOGIN, "SERVER": "", "SERVER_STABLE": "http://mirror.invalid", **ELSEWHERE}, None),
+        ({**LOGIN, "SERVER": "", "SERVER_STABLE": "http://{}/os", **ELSEWHERE}, "Basic YTpi"),
     ],
 )
 def test_credentials(server, keys, authorization):
