@@ -133,9 +133,12 @@ def decode_unit(name: str, value: bytes) -> Unit:
     text = fields["text"]
     # The instances of a template have the same text, which is usually parsed only once. But with a
     # specifier, as in `MachineOf=db@%i.service`, each instance has requirements of its own.
-    _, _, fleet_section = text.partition("[X-Fleet]")
+    _, _, fleet_section = text.lower().partition("[x-fleet]")
     per_instance = "%" in fleet_section or _AFTER_INSTANCE.search(text) is not None
-    requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
+    if per_instance:
+        requirements = _requirements(name, text)
+    else:
+        requirements = _shared_requirements(text, is_instance="@" in name)
     units.check_name(name)
     desired = JobState(fields["desired"])
     restarted = fields.get("restarted", 0.0)
@@ -149,8 +152,8 @@ def _requirements(name: str, text: str) -> Requirements:
 
 
 @lru_cache(maxsize=4096)
-def _shared_requirements(text: str) -> Requirements:
-    return _requirements("any.service", text)
+def _shared_requirements(text: str, *, is_instance: bool) -> Requirements:
+    return _requirements("any@1.service" if is_instance else "any.service", text)
 
 
 def observed_assignments(
