@@ -4,7 +4,8 @@
 - The release must meet the channel's gate. Each requirement gives a `Finding`, and a waiver with a
   reason lets an unmet one pass.
 - A loss needs a waiver too. This module finds two kinds. One is a dropped flavor or architecture.
-  The other is the move of a line to another BUILD.
+  The other is the move of a *line*, a brand's long-term channel, to another BUILD, which is the
+  first number of a version.
 - Unless the user gives a percentage, a promoted release keeps the percentage that it has in the
   source channel. A hotfix gets at most the percentage of the release that it fixes, and goes to the
   same machines, its *cohort*.

@@ -3,6 +3,9 @@
 A barrier is a release that a machine must reach before it installs a later one. Machines install a
 barrier whatever its own percentage is. So a release that needs a barrier can be offered only while
 that barrier goes to all machines. A *lifted* barrier is one that was removed from a channel.
+
+A channel's oldest release does not count as a step on a path, because none of the channel's
+machines runs anything older.
 """
 
 from collections.abc import Sequence
@@ -98,6 +101,7 @@ def _contains(later: Version, barrier: Version, upstream: Sequence[ChannelState]
     the main line, or an upstream channel must have had both releases.
     """
     is_on_main_line = not barrier.branch
+    # 400.2.0 has the changes of 400.0.0, but it may have branched off before 400.0.1.
     if is_on_main_line and (later.build > barrier.build or not barrier.patch):
         return True
     return any({barrier, later} <= set(channel.versions) for channel in upstream)
@@ -131,7 +135,7 @@ def overruled_rollouts(channel: ChannelState) -> set[tuple[Version, Version]]:
 
 
 def offered_behind(channel: ChannelState, barrier: Version) -> set[Version]:
-    """Return the releases on offer whose machines would install a limited barrier."""
+    """Return the releases on offer whose machines would install `barrier`, if it is below 100 %."""
     return {later for later, needed in overruled_rollouts(channel) if needed == barrier}
 
 

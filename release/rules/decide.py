@@ -228,6 +228,7 @@ class _Draft:
         if not is_decrease:
             channel.require_images(version, "offered")
             lost = request.facts.losses
+            # `requalified` reads the channel from the state, so the new exemptions must be there.
             self.put(self._with_losses_accepted(channel, version, lost, request.waiver))
             channel = blockers.requalified(self.state, self.proposal, request, self.now)
         channel = channel.with_offers([replace(offer, rollout=percent)])

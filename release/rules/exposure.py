@@ -45,7 +45,7 @@ def machine_shares(offers: Iterable[Offer]) -> dict[Version, Fraction]:
 
 def installed_offers(channel: ChannelState) -> list[Offer]:
     """Return the releases that some machines install: as their newest, or as a barrier."""
-    oldest = min(channel.versions, default=None)
+    oldest = min(channel.versions, default=None)  # No machine is older, so none installs it.
     wanted = {offer.version for offer in live_offers(channel)}
     for offer in channel.offers:
         if offer.version in wanted and offer.barrier and offer.barrier != oldest:
@@ -54,7 +54,11 @@ def installed_offers(channel: ChannelState) -> list[Offer]:
 
 
 def reconciled(channel: ChannelState, now: datetime.datetime) -> ChannelState:
-    """Bring the history up to date with the clock, and with an expiry of the metadata."""
+    """Return the channel with its history corrected, before a change at `now`.
+
+    Times in the future are dropped. If the channel's metadata has expired, the current periods end
+    at the expiry, and new ones start now.
+    """
     history = dict(channel.history)
     for offer in channel.offers:
         past = _without_future(channel.history_of(offer.version), int(now.timestamp()))
@@ -75,6 +79,7 @@ def advanced(channel: ChannelState, now: datetime.datetime) -> ChannelState:
     }
     for offer in channel.offers:
         past = channel.history_of(offer.version)
+        # Pruning sets an offer to 0 %. The history keeps the percentage that it had before.
         if past.rollout != offer.rollout and offer.version not in channel.pruned:
             past = replace(past, rollout=offer.rollout)
         if offer.version in live:

@@ -2,7 +2,8 @@
 
 These rules always apply:
 
-- A loss blocks unless a waiver names it, a hold explains it, or it was accepted before.
+- A loss blocks unless a waiver names it, a hold explains it, or it was accepted before. A *hold*
+  is a brand's setting that keeps a package at an old version.
 - A channel publishes each loss that it accepts, with the reason, in a record called an exemption.
 - Once a loss is accepted for a release, it needs no new waiver in any channel, for that release or
   a later one. For example, stable has 400.0.0 with podman 2. The cut of 402.0.0 goes back to

@@ -45,6 +45,7 @@ def paths_to(
     for start in reversed(running_versions(channel, variant)):
         if start >= goal.version:
             continue
+        # The agent chooses the next step. A wariness of 0 puts the machine first in any rollout.
         step = choose_built(listing, ReleaseCriteria(start, wariness=0), variant.architecture).offer
         # A step is of no use if retention has deleted its files, or if it lacks this variant.
         if step and step.version not in channel.pruned and step.of_variant(variant):

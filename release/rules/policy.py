@@ -31,11 +31,12 @@ from services.lib.trust.layout import CHANNELS
 
 SHORT, LONG = LISTS = ("short", "long")
 ALL, DAYS, REBUILDERS = RESERVED = ("all", "days", "rebuilders")
-"""A publisher can skip a check with `--waive NAME`. These names are taken for other waivers."""
+"""Names that no check may have, because `--waive NAME` gives them a meaning of their own."""
 EXEMPT = ("alpha",)
 """The channels that require nothing of a release. All others do, including a brand's own."""
 GATED = tuple(channel for channel in CHANNELS if channel not in EXEMPT)
 FIELDS = ("release", "previous", "repository", "root", "channel", "brand", "version")
+"""The placeholders that the command of a brand's own check may use."""
 FIELD = re.compile(r"(?<!\$)\{([a-z]+)\}")
 """Matches a placeholder in a command, such as `{release}`, but not a shell's `${name}`."""
 

@@ -24,6 +24,7 @@ def kept_releases(
             kept.setdefault(version, reason)
         support_end = stricter(channel.gate, proposal.gates.get(channel.name)).support_end
         is_long_term = channel.name not in CHANNELS
+        # A checkout alone cannot end support: the channel must have published rules.
         has_support_ended = channel.gate and support_end and support_end <= today
         if is_long_term and not has_support_ended:
             for offer in channel.offers:
@@ -44,7 +45,8 @@ def _needed(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Vers
 
 
 def _not_superseded(channel: ChannelState) -> Iterator[tuple[Version, str]]:
-    variants_served: set[str] = set()  # By a newer release that is at 100 %.
+    """Yield each release with a variant that no newer release offers to all machines."""
+    variants_served: set[str] = set()
     for offer in channel.offers:
         variants = {files.variant.name for files in offer.all_files}
         if not variants <= variants_served:
@@ -54,6 +56,7 @@ def _not_superseded(channel: ChannelState) -> Iterator[tuple[Version, str]]:
 
 
 def _promotable(state: PublishedState, channel: ChannelState) -> Iterator[tuple[Version, str]]:
+    """Yield the releases that are newer than the newest one in the later built-in channels."""
     later = CHANNELS[CHANNELS.index(channel.name) + 1 :] if channel.name in CHANNELS else ()
     if any(state.channel(name).offers for name in later):
         newest_promoted = max(

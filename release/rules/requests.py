@@ -28,7 +28,11 @@ FLAVOR = "flavor"
 ARCHITECTURE = "architecture"
 LINE = "line"
 LOSS_KINDS = (*REGRESSIONS, FLAVOR, ARCHITECTURE, LINE)
-"""The values of KIND. `LINE` is the move of a long-term channel to another BUILD."""
+"""The values of KIND.
+
+`UNKNOWN` means that the release could not be compared with one that machines run. `LINE` is the
+move of a long-term channel to another BUILD.
+"""
 ANY = "*"
 """The WHAT that stands for every loss of a kind, as in `package:*`."""
 

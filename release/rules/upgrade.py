@@ -1,6 +1,7 @@
 """Convert a channel that earlier tools have stored, so that the rules know only one format.
 
-`fields.read_channel` calls this, and the channel's next change stores the result.
+`fields.read_channel` calls this, and the channel's next change stores the result. A *base*, such as
+2027-01-02, is a dated version of Strake's sources, as listed in CHANGELOG.md.
 """
 
 from collections.abc import Mapping

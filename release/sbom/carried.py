@@ -31,7 +31,10 @@ _OS_RELEASE = re.compile(r"""^(ID|VERSION_ID)=["']?([\w.-]+)""", re.MULTILINE | 
 
 
 def bom(whole: Bom, name: str, archive: Path) -> Bom:
-    """Return the SBOM of the image `name` in the root file system `archive`."""
+    """Return the SBOM of the image `name` in the root file system `archive`.
+
+    `whole` is the SBOM of the release that carries the image.
+    """
     with tarfile.open(archive) as tar:
         stream = tar.extractfile(f"{IMAGES}/{name}/{FACTS}")
         assert stream is not None
@@ -66,6 +69,7 @@ def _unpacked(tar: tarfile.TarFile, folder: str, archive: Path) -> layers.Tree:
     for number in itertools.count(1):
         if (member := members.get(f"{folder}/layer-{number}.tar")) is None:
             break
+        # The layer is read in place, at its offset in the archive. A hard link has no data there.
         member = members[member.linkname] if member.islnk() else member
         layer = Blob(member.size, "", path=archive, offset=member.offset_data)
         layers.apply(tree, layers.read(layer))
@@ -84,7 +88,10 @@ def _text(tree: layers.Tree, *paths: str) -> str:
 def _dpkg_database(
     tree: layers.Tree,
 ) -> tuple[dict[str, debs.PackageInfo], list[dict[str, str]], int]:
-    """Return the installed packages, their names with architectures, and the count of bad ones."""
+    """Read the installed packages from dpkg's database.
+
+    Return the first two arguments of `collect.packages`, and the number of unreadable entries.
+    """
     parts = (path for path in tree if path.startswith(_DISTROLESS) and ".md5sums" not in path)
     database = "\n\n".join(_text(tree, path) for path in (_DPKG, *sorted(parts)))
     package_info = {}

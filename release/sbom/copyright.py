@@ -23,6 +23,7 @@ _VERSIONED = re.compile(r"(A|L)?GPL-v?(\d)(\.\d)?(\.0)?(\+|-or-later|-only)?", r
 _FREE_DOCUMENTATION = re.compile(r"GFDL-NIV-1\.(\d)(\+)?|GFDL-1\.(\d)(\+)?-no-invariants?")
 """Matches two spellings of the same licence: GFDL-NIV-1.3+ and GFDL-1.3+-no-invariant."""
 _STATEMENT = re.compile(r"(?:copyright\b|©|\(c\)).*(?:\b(?:19|20)\d\d\b|©|\(c\) \w)", re.IGNORECASE)
+"""Matches `Copyright` or its sign, if a year or a sign follows, as in `Copyright 2004 Jane Doe`."""
 _YEAR = re.compile(r"\s+(?:\(c\)|©)?\s*(?:19|20)\d\d\b.*[a-z]{3}", re.IGNORECASE)
 """Matches an indented line with a year and a name, such as `  2004-2010 Jane Doe`."""
 _SLUG = re.compile(r"[^A-Za-z0-9.-]+")
@@ -61,6 +62,7 @@ _EXCEPTIONS: Mapping[tuple[str, str], str] = MappingProxyType(
         ("GPL-3.0", "gcc"): "GCC-exception-3.1",
     }
 )
+"""SPDX's exception for a licence and the word in a name such as `GPL-3+ with Bison exception`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,9 +16,10 @@ from services.lib.text.times import rfc3339
 SOURCE_NAME = "aquasecurity:trivy:SrcName"
 SOURCE_VERSION = "aquasecurity:trivy:SrcVersion"
 LISTS_STATIC = "sbom:static-code"
-"""The document's property which says that it lists statically linked code."""
+"""The document's property which says that it lists statically linked code. Audits look for it."""
 
 _DRIVER_FILE = re.compile(r"usr/lib/modules/[^/]+/updates/([^/]+)/.+")
+"""Matches a file of a brand's driver, and captures the driver's name."""
 _TYPES = {
     Role.STATIC: "library",
     Role.DISTRIBUTION: "operating-system",

@@ -116,7 +116,7 @@ def _read(path: Path) -> tuple[DebMetadata, str]:
 
 
 def _keep_document(texts: dict[str, str], file_name: str, content: IO[bytes] | None) -> None:
-    """Put a file's text into `texts`, if that has a key for its kind."""
+    """Store a copyright file or a changelog in `texts`, and ignore any other file."""
     kind = file_name.partition(".")[0]
     if kind not in texts or content is None:
         return

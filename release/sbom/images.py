@@ -1,4 +1,10 @@
-"""SBOM components for a brand's Containerfile, its carried images, and their pinned bases."""
+"""SBOM components for a brand's Containerfile, its carried images, and their pinned bases.
+
+tree.json gives each file of the root file system an *origin*: `LAYER_ORIGIN` if the Containerfile
+added it, or `IMAGE_ORIGIN` and a name if it belongs to a carried image. For each such origin, the
+root file system `archive` has a JSON file of facts. They include its digest and its *bases*, the
+images that it was built on, as REPOSITORY@DIGEST.
+"""
 
 from __future__ import annotations
 

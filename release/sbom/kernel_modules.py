@@ -89,6 +89,7 @@ def describe(
 def _of_package(
     path: Path, info: debs.PackageInfo, system: Component | None, *, is_vendors: bool
 ) -> Component:
+    """Return a DKMS package's component. `is_vendors` means that the brand supplies the .deb."""
     name = info.metadata.name
     digest = hashlib.sha256(path.read_bytes()).hexdigest()
     entry = {"name": name, "arch": Deb(path).control().get("architecture", "all"), "sha256": digest}

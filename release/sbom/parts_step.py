@@ -1,5 +1,7 @@
 """Build step that writes the SBOMs of the system extensions and of the toolbox.
 
+A *set* is a named group of locked Debian packages, which make up one extension or the toolbox.
+
 Inputs: `brand`, `version`, `lock` (which says what is in each set), `notices.json`, and
 `extensions` if the brand has its own. Debs: the packages of the sets. Parameters: `sets`, the
 brand's `extensions`, and `architecture`.

@@ -51,7 +51,7 @@ _EFI_PROGRAMS = "systemd-boot-efi"
 
 def build(step: guest.Step) -> None:
     """Write the output files."""
-    step = flavor.with_plain_inputs(step)
+    step = flavor.with_plain_inputs(step)  # An input such as `metal-tree` becomes `tree`.
     brand = load_brand(step.inputs["brand"])
     version = load_version(step.inputs["version"])
     removed = removed_packages(brand)
@@ -75,10 +75,8 @@ def build(step: guest.Step) -> None:
     kernel_source = _source(step)
     package_components = list(collect.packages(package_info, locked, files))
     linux = kernel(step, _booted(kernel_source, package_components), brand.vendor, distribution)
-    with_linked_code = [_without_link_to(linux, component) for component in package_components]
-    static, texts = collect.static_code(
-        with_linked_code, distribution, collect.locked_notices(step.inputs)
-    )
+    linking = [_without_link_to(linux, component) for component in package_components]
+    static, texts = collect.static_code(linking, distribution, collect.locked_notices(step.inputs))
     package_info |= drivers.packages
     bom = documents.bom(
         brand,

@@ -16,7 +16,7 @@ from services.lib.trust.fetch import FetchError, RefusedError
 
 
 class BucketFetcher(FetcherInterface):
-    """Its URLs are those of a `DirectoryFetcher`."""
+    """A fetcher whose URLs are `DirectoryFetcher.BASE` and then a path below `directory`."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory

@@ -22,6 +22,7 @@ TYPES = {
     ".zst": "application/zstd",
 }
 _DEFAULT_TYPE = "application/octet-stream"
+# TUF's consistent snapshots name a target SHA256.NAME, and metadata VERSION.ROLE.json.
 _HASHED = re.compile(r"([0-9a-f]{64})(\..+)?")
 _VERSIONED = re.compile(r"[1-9]\d*\..+\.json")
 

@@ -41,7 +41,7 @@ if TYPE_CHECKING:  # These exist only in the stubs.
 SCHEMES = ("s3", "gs", "az")
 INSTANCE_IDENTITY = "STRAKE_INSTANCE_IDENTITY"
 
-_NAME = re.compile(r"[a-z0-9$][a-z0-9._-]{1,221}")
+_NAME = re.compile(r"[a-z0-9$][a-z0-9._-]{1,221}")  # Azure has containers such as `$web`.
 _SEGMENT = re.compile(r"[A-Za-z0-9_+=@~-][A-Za-z0-9._+=@~-]*")
 _OR_INSTANCE = f"on a cloud machine that has its own identity, set {INSTANCE_IDENTITY}=1"
 _AZURE_SECRETS = (
@@ -142,6 +142,7 @@ def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
     try:
         session = botocore.session.get_session()
         if env.get(INSTANCE_IDENTITY) != "1":
+            # This is the provider that asks the instance metadata address.
             session.get_component("credential_provider").remove("iam-role")
         found = session.get_credentials()
         if not found:
@@ -149,14 +150,16 @@ def _aws_credentials(name: str, env: Mapping[str, str]) -> object:
                 f"there are no credentials for s3://{name}",
                 f"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; {_OR_INSTANCE}",
             )
-        found.get_frozen_credentials()
+        found.get_frozen_credentials()  # Some are fetched only on first use, which may fail.
     except MissingDependencyException as error:
         raise BucketError(f"s3://{name}: {aws_login.UNSUPPORTED}", aws_login.HINT) from error
     except (BotoCoreError, ClientError, OSError) as error:
         raise BucketError(f"the credentials for s3://{name} cannot be used: {error}") from error
 
     def provide() -> S3Credential:
-        current = found.get_frozen_credentials()  # botocore renews them before they expire.
+        # botocore renews credentials that have less than ten minutes left, so obstore may keep
+        # these for nine.
+        current = found.get_frozen_credentials()
         return {
             "access_key_id": str(current.access_key),
             "secret_access_key": str(current.secret_key),
@@ -177,7 +180,8 @@ def _google(name: str, env: Mapping[str, str]) -> ObjectStore:
         return {"token": value, "expires_at": expires}
 
     if token or account.get("type") == "external_account":
-        provide()  # An error that passes through obstore would lose its hint.
+        # Try it once here, because an error that passes through obstore would lose its hint.
+        provide()
         return GCSStore(name, credential_provider=provide, **options)
     keys = env.get("GOOGLE_SERVICE_ACCOUNT") or env.get("GOOGLE_SERVICE_ACCOUNT_KEY")
     if not (account or keys or env.get(INSTANCE_IDENTITY) == "1"):
@@ -216,8 +220,8 @@ def _azure(name: str, env: Mapping[str, str]) -> ObjectStore:
         and env.get("AZURE_TENANT_ID")
         and (env.get("AZURE_FEDERATED_TOKEN_FILE") or env.get("AZURE_CLIENT_SECRET"))
     )
-    is_chosen = env.get("AZURE_USE_AZURE_CLI") == "true" or env.get(INSTANCE_IDENTITY) == "1"
-    if not (key or is_application or is_chosen or any(map(env.get, _AZURE_SECRETS))):
+    has_login = env.get("AZURE_USE_AZURE_CLI") == "true" or env.get(INSTANCE_IDENTITY) == "1"
+    if not (key or is_application or has_login or any(map(env.get, _AZURE_SECRETS))):
         raise BucketError(
             f"there are no credentials for az://{name}",
             "set AZURE_STORAGE_ACCOUNT_KEY, or AZURE_USE_AZURE_CLI=true after `az login`; "

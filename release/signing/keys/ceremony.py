@@ -2,6 +2,9 @@
 
 The root metadata lists the keys of the top-level roles. The targets metadata lists the keys of the
 channels and the artifact signing keys. This module does no file I/O.
+
+A key's *labels* are its name and, for a test key, a marker. They are stored beside the keys, in the
+field `KEY_LABELS`, because a key's ID must be the digest of all fields of the key.
 """
 
 import datetime
@@ -230,6 +233,10 @@ def _without_labels(keys: Mapping[str, Key]) -> dict[str, Key]:
 def _key_target(
     keyring: Keyring, name: str, data: bytes, usage: Mapping[str, Mapping[str, str]]
 ) -> TargetFile:
+    """Return the target for a file below `keys/`, with a custom field that says what it verifies.
+
+    `usage` has that field for each public key. The only other file is Sigstore's trusted root.
+    """
     target = TargetFile.from_data(f"{KEYS}/{name}", data, ["sha256"])
     if name in usage:
         fields = usage[name]

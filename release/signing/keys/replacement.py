@@ -1,6 +1,7 @@
 """Put the online keys of a keyring into a key service, or replace a key with another one.
 
-The root and targets keys are not online keys. They stay where they are unless they are named.
+All keys are *online keys* except those of root, targets and rebuilders, which stay where they are
+unless they are named. A *prefix* is a key service's URI to which a key's name is appended.
 """
 
 import dataclasses
@@ -138,10 +139,10 @@ def retire(keys: KeyDirectory, names: Iterable[str]) -> None:
     """List removed keys again as public keys, so that their signatures verify. Raises KeysError."""
     signed = keys.complete_targets().signed.targets
     paths = {key_usage(file).get("name"): path for path, file in signed.items()}
-    listed = {entry.name for entry in keys.keyring.keys if entry.uri}
+    in_use = {entry.name for entry in keys.keyring.keys if entry.uri}
     lines = [textfile.read(keys.path / FILE, KeysError)]
     for name in dict.fromkeys(names):
-        if name not in paths or name in listed:
+        if name not in paths or name in in_use:
             message = f"{name} is not a removed key of {', '.join(_OUTLIVE)}"
             raise KeysError(message, f"first replace its entry in {FILE}")
         role = key_usage(signed[paths[name]])["usage"]
@@ -161,6 +162,7 @@ def with_replacements(text: str, replacements: Sequence[Replacement], where: str
     before = parse_keyring(text, where)
     expected_keys = [new for old in before.keys for new in _successors(old, by_name)]
     edited = "".join(_edited(table, by_name) for table in _HEADER.split(f"{text.rstrip()}\n"))
+    # The edit is textual, so check that it has changed the keys as intended, and nothing else.
     if parse_keyring(edited, where) != dataclasses.replace(before, keys=tuple(expected_keys)):
         raise KeysError(
             f"{where}: cannot edit the keys automatically",
@@ -199,6 +201,7 @@ def _provide(
 
 
 def _retired(old: KeyEntry, public: Key | None) -> KeyEntry | None:
+    """Return a public-only entry for a replaced key, if its old signatures must still verify."""
     roles = tuple(role for role in old.roles if role in _OUTLIVE)
     if public is None or not roles:
         return None

@@ -196,7 +196,7 @@ def write_private(path: Path, pem: bytes) -> None:
     """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     if path.parent.name == "private":
-        clean_guard.protect(path.parent)
+        clean_guard.protect(path.parent)  # Keep `git clean` from deleting the keys.
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except FileExistsError as error:
@@ -265,6 +265,7 @@ def parse_token_uri(uri: str, prompt: Prompt) -> TokenUri:
         return value
 
     # `_attributes` has decoded each %XX to one Latin-1 character, so this restores the bytes.
+    # The default ID, 2, is that of securesystemslib: the signature slot of a PIV card.
     id_bytes = attributes.get("id", "\x02").encode("latin-1")
     return TokenUri(attributes.get("token"), int.from_bytes(id_bytes), pin)
 
