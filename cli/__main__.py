@@ -24,10 +24,12 @@ def main() -> int:
     """Run the command line and return the exit status."""
     name = os.environ.get(PROGRAM_NAME_ENV, "./strake")
     # Imports and metadata make many objects that last, which the collector would walk in vain.
+    # Freezing them at exit keeps them out of the interpreter's last collections too.
     gc.set_threshold(_GC_THRESHOLD)
     atexit.register(gc.freeze)
 
     def run() -> int:
+        # In a product, most commands start again in its assembled tree (see `cli.paths`).
         if not assembled_product() and (root := calling_product()):
             if product.needs_assembled_tree(command_name()):
                 return product.run_in_assembled_tree(root, sys.argv[1:])

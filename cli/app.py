@@ -100,5 +100,6 @@ def strake(context: click.Context) -> None:
     be deleted at any time.
     """
     check_options(context)
+    # Generated CI pipelines set this, so that cloud clients log in with the job's identity token.
     if os.environ.get("STRAKE_CLOUD_LOGIN"):
         context.with_resource(logged_in())

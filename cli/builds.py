@@ -1,4 +1,8 @@
-"""Choose a brand's Pants targets, build them with a progress display, and find their files."""
+"""Choose a brand's Pants targets, build them with a progress display, and find their files.
+
+A *variant* is one image of a brand: an architecture with a flavor. The lean flavor has a kernel
+that is compiled here, and the metal flavor has Debian's.
+"""
 
 __lazy_modules__ = [
     "cli.options.release_options",

@@ -13,7 +13,10 @@ _FAILED_UNITS = "systemctl --failed --plain --no-legend"
 
 
 def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: bool) -> int:
-    """Return the shell's exit status. STATE is saved at the end, for a later run with `keep`."""
+    """Build and boot the system, open a root shell in it, and return the shell's exit status.
+
+    The files of STATE, the writable partition, are saved at the end, for a later run with `keep`.
+    """
     container.check_allowed()
     with claim(vm_dir(), name) as directory:
         tree = build_tree(brand, variant)
@@ -23,6 +26,7 @@ def run(name: str, brand: str, variant: Variant, config: bytes | None, *, keep: 
         with Lab(ContainerBackend(tree, state)) as lab:
             system = lab.start(name, config=config, is_online_at_boot=True)
             assert isinstance(system.handle, container.Container)
+            # `PREFIX` marks the notes of the boot step that mounts the files of a brand's packages.
             for line in system.console.text.splitlines():
                 if PREFIX in line:
                     click.echo(line[line.index(PREFIX) :], err=True)

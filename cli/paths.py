@@ -2,6 +2,9 @@
 
 The launcher script changes to the root of the source tree, and saves the caller's working directory
 in STRAKE_CALLER_DIR.
+
+A *product* is a brand in a git repository of its own. Its commands run in an *assembled tree*: a
+copy of Strake's sources in the cache, with the product's files in os/brands/BRAND.
 """
 
 from __future__ import annotations

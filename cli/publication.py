@@ -48,7 +48,8 @@ class CommandRepository(Repository):
 
         Args:
             options: the click parameters of the command, for hints.
-            needs: a folder whose files the change needs, besides those that it has written.
+            needs: a folder whose files the change needs, besides those that it has written. For
+                example, raising a rollout writes only metadata, but needs targets/stable/400.0.0/.
 
         Raises:
             StrakeError: the change is published, but machines do not get it.
@@ -102,6 +103,8 @@ def send_copy(
     Args:
         backup: also copy the package archive and the settings, which machines do not need.
         checksum: read the copy's large files too, and replace damaged ones. A backup always does.
+        is_needed: says, by a file's name, whether to send it now if the copy lacks it. The report
+            lists the other missing files as `deferred`.
     """
     with DelayedProgressBar("copying") as bar:
         return copy_repository(

@@ -49,7 +49,11 @@ class Task:
 
 
 def _render(template: Callable[[Task], str], place: str, task: Task) -> str:
-    """Return a job that reads each URL with a secret from a variable, defined in `place`."""
+    """Fill in a template, keeping secrets out of the job's text.
+
+    An option whose URL has a secret is left out, and the command reads its variable instead. A note
+    tells the user to define that variable in `place`. A PKCS #11 URI with a PIN is a UsageError.
+    """
     argv = [task.argv[0]]
     required = []
     for option, value in itertools.pairwise(task.argv):
@@ -57,6 +61,7 @@ def _render(template: Callable[[Task], str], place: str, task: Task) -> str:
             raise click.UsageError(
                 f"the job would show the PIN in {option}; use pin-source=env:NAME"
             )
+        # `shown_location` changes a URL only to hide a part that may be secret.
         if option in _VARIABLES and shown_location(value) != value:
             argv.pop()  # The option is left out with its value.
             required.append(_VARIABLES[option])

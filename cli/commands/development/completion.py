@@ -1,4 +1,9 @@
-"""`./strake completion`: print the completion script for bash, zsh or fish."""
+"""`./strake completion`: print the completion script for bash, zsh or fish.
+
+Each script runs the program as the user typed it, with the environment variable that makes click
+print completions. `VARIABLE` in the scripts is a placeholder for that variable's name. Each answer
+has a kind: `plain` is a word to offer, and `dir` and `file` leave the completion to the shell.
+"""
 
 import os
 from pathlib import Path

@@ -79,6 +79,8 @@ def presubmit(since: str | None, dependents: bool, list_only: bool, as_json: boo
 def _plan(root: Path, change: SourceChange, since: str, *, dependents: bool) -> PresubmitPlan:
     """Choose the tests, and say what is left to CI."""
     tests = own_tests(root, change)
+    # A lab test runs several systems on a private network. `lab` says how this host can run them:
+    # in namespaces, or only as virtual machines, which this command never boots.
     lab = mode.choose() if dependents else None
     if dependents and change.paths:
         with spinner("finding the tests that depend on them"):
@@ -112,7 +114,7 @@ def _run(
             with spinner("updating the generated pages"):
                 results.append(steps.generate("docs", "generate"))
         if plan.labs:
-            prefetch_packages(root)
+            prefetch_packages(root)  # Tests cannot download what the mirrors have dropped.
         if plan.files:
             with_pants = dependents or len(plan.files) > _MOST_FILES_WITHOUT_PANTS
             tested, counts = steps.test(plan.files, with_pants=with_pants)

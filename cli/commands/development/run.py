@@ -22,7 +22,8 @@ _INFO_FLAGS = frozenset(("-h", "-help", "--help", "-version", "--version"))
 def _start(program: Program, arguments: list[str]) -> None:
     if program.compiled and not _INFO_FLAGS & set(arguments):
         compiled.activate(repo_root(), cache_dir())
-    activate(repo_root(), cache_dir())
+    activate(repo_root(), cache_dir())  # This makes the generated protobuf modules importable.
+    # fleetctl gives this path to ssh, as the program that answers its prompts (SSH_ASKPASS).
     os.environ.setdefault(PROGRAM_PATH_VARIABLE, str(repo_root() / "strake"))
     os.chdir(os.environ.get("STRAKE_CALLER_DIR", "."))
     main = importlib.import_module(program.module).main

@@ -48,7 +48,7 @@ def add_channel(
             "generate your own keys, including one for this channel",
             command="./strake keys init --generate",
         )
-    if channel not in keyring.lines:
+    if channel not in keyring.lines:  # `lines` are the channels besides alpha, beta and stable.
         uri = _key_uri(directory, channel, service, uri)
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
         entry = add_to_keyring(directory, channel, secret, uri)

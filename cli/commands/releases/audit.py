@@ -138,7 +138,8 @@ def audit(
     threshold = Threshold(
         FailOn(fail_on or config.threshold.fail_on), Severity(severity or config.threshold.severity)
     )
-    # The brands of one tree share the base's lock, so all their holds apply.
+    # A hold keeps a Debian package at its version, and the report names it because updates will not
+    # fix that package. The brands of one tree share the base's lock, so all their holds apply.
     brands = {path.parent for path in brand_dir(brand).parent.glob("*/brand.toml")}
     all_holds = holds.load(sorted({brand_dir(brand), *brands}), now().date())
     variant_names = _variant_names(flavor, arch)
@@ -250,7 +251,8 @@ def _subjects(
             """Return whether an argument is a channel. alpha, beta and stable need no repository.
 
             A brand's own channel, such as lts2027, is looked up in the repository, unless a
-            directory has that name.
+            directory has that name. `LINE_NAME` matches only the names that such a channel can
+            have.
             """
             if LINE_NAME.matches(name) and not resolve_from_caller(Path(name)).is_dir():
                 with suppress(RepositoryError):

@@ -53,6 +53,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     state = published_state(repo)
     entries = [(name, state.channel(name)) for name in state.channel_names()]
     selected_brand = load_brand(brand_dir(brand))
+    # The guard compares releases by their packages and git history, to find the lacking fixes.
     guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
     lacking = list(guard.lacking(state))
     violations = violations_in_directory(repo, state, now())
@@ -105,6 +106,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 
 
 def _print_brand_channels(brand: Brand, state: State) -> None:
+    """Say which of the brand's own channels (`lines`) are unpublished, and when support ends."""
     for name in brand.lines:
         if name not in state.channel_names():
             click.echo(f"{name} is defined in brand.toml, but not published yet")

@@ -2,6 +2,9 @@
 
 `release.workflows.cut` does the work. This module gives it the real builds, boots and signers, and
 then tags the commit and prints the result.
+
+`checkout.own` is the git repository that the user works in, and `checkout.built` is the tree that
+is built. They differ only for a product, whose files are merged with Strake's sources in the cache.
 """
 
 import sys
@@ -200,6 +203,7 @@ def cut(
     # --push sends every tag that is added from here on, including that of an interrupted cut.
     earlier_tags = checkout.release_tags().keys()
     _tag_interrupted_cut(checkout, selected, repo)
+    # `staged_qualifier` fills in the jobs, from the checks that the channel requires.
     checks = runs.Request(root, selected, repo.keys, channel, jobs=(), clock=now)
     with DelayedProgressBar("publishing") as bar:
         effects = cuts.SideEffects(
@@ -225,6 +229,7 @@ def cut(
     if push:
         _push_tags(checkout, sorted(checkout.release_tags().keys() - earlier_tags), result.version)
     # Count the rebuilders that have reproduced each artifact, apart from the publisher itself.
+    # `trusted` is the directory of --rebuilders, with further public keys.
     full_tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     tally = independent_tally(full_tally, repo.keys)
     if verbose and not as_json:

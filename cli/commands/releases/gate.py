@@ -2,6 +2,10 @@
 
 This module has the options that waive a requirement, and prints what admitted a release. It also
 runs the gate's checks for a promotion, and for a cut directly into a gated channel.
+
+The *gate* is what a channel requires of a release: checks, days of waiting and rebuilders. A *loss*
+is something that the channel has and the release lacks. Its name is KIND:WHAT, as in
+`package:podman`, and a waiver can accept it too.
 """
 
 from collections.abc import Callable, Sequence
@@ -61,6 +65,7 @@ def parse_waiver(waive: Sequence[str], why: str, *, move_line: bool = False) -> 
     if why and not (waive or move_line):
         raise click.UsageError("--why is the reason for --waive")
     given = (name.strip() for listed in waive for name in listed.split(","))
+    # The lean flavor's published name is `default`, so this loss becomes `flavor:default`.
     names = tuple(variant_loss(flavors.LEAN) if name == "flavor:lean" else name for name in given)
     moves = [f"{LINE}:{ANY}"] if move_line else []
     waiver = Waiver((*names, *moves), published_reason(why))

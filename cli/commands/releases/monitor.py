@@ -35,6 +35,7 @@ class _Report:
     error: StrakeError | None = None
 
     def state(self, moment: datetime.datetime) -> str:
+        """Return the worst state of any role. `STATES` is ordered from best to worst."""
         if self.error:
             return _FAILED
         return max((role.state(moment) for role in self.roles), key=STATES.index)
@@ -79,7 +80,7 @@ def monitor(
         raise click.UsageError("pass the URL that machines use, which begins with https://")
     if root:
         pinned = root.read_bytes()
-        keyring = Keyring(())
+        keyring = Keyring(())  # Only the roles' lifetimes are needed, and this has the defaults.
     else:
         directory = open_keys(keys, brand)
         pinned = directory.complete_roots()[0].to_bytes()
@@ -105,6 +106,10 @@ def monitor(
 def _check(
     url: str, root: bytes, keyring: Keyring, moment: datetime.datetime, hours: int | None
 ) -> _Report:
+    """Read when each role expires. Expired metadata is accepted, so that it can be reported.
+
+    A role is overdue once the time left is within its `notice`, which `hours` overrides.
+    """
     try:
         source = replace(trust.Source.at(url), expiry=trust.Expiry(ignore=True))
         with (

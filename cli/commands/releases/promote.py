@@ -120,6 +120,7 @@ def promote(
         waiver=waiver,
         policy=policy,
     )
+    # `qualify_published` fills in the jobs, from the checks that the destination requires.
     checks = runs.Request(repo_root(), selected_brand, repo.keys, destination, jobs=(), clock=now)
     with DelayedProgressBar("checking the release's files") as bar:
         effects = promotions.PromotionEffects(
@@ -202,12 +203,14 @@ def rollout(
         now(),
         rollout=percent,
         barrier=parse_version(barrier) if barrier else None,
+        # The release is examined as for a promotion, with the channel as source and destination.
         examine=promotions.examiner(repo, wanted, channel, channel, guard),
         waiver=parse_waiver(waive, why),
         correct=lambda state, notes: corrected_notes(guard, selected_brand, state, channel, notes),
     )
     summary = f"{channel} offers {wanted} to {percent} % of its machines"
     fields = offer_fields(change, channel, wanted)
+    # A served copy that offers the release must have its files. A pause need not wait for them.
     needs = f"targets/{channel}/{wanted}/" if percent else ""
     report_change(repo, change, summary, as_json=as_json, fields=fields, needs=needs)
 

@@ -1,7 +1,9 @@
 """`./strake qualify`: run a channel's checks on a published release, or on the work tree.
 
-A `Job` is one check. A `Run` executes jobs and gives the `finding`, or state, of each. Its
-`result_log` signs the results and adds them to the repository.
+A `Job` is one check, and its `row` is the entry in the table of checks. A `Run` executes jobs and
+gives the `finding`, or state, of each. It comes with a `result_log`, which signs the results and
+adds them to the repository, and with `prepare`, which lays out the files to test. A channel's
+*gate* is what it requires of a release.
 """
 
 import json
@@ -246,7 +248,7 @@ def qualify(
         repo_root(),
         loaded_brand,
         key_directory,
-        channel or GATED[0],
+        channel or GATED[0],  # beta; for a release, `_default_channel` replaces it below.
         jobs=(),
         clock=now,
         output=output,

@@ -122,8 +122,8 @@ def refresh(
     repo.deliver(click.get_current_context().params)
     role, expires = _earliest_expiry(repo, state, brand)
     # A release's role, such as stable-400.0.0, is reported under its channel.
-    signers = dict.fromkeys(name.partition("-")[0] for name in signed)
-    say(f"signed {', '.join(signers)}; {role} expires {time_left(expires, now())}")
+    renewed = dict.fromkeys(name.partition("-")[0] for name in signed)
+    say(f"signed {', '.join(renewed)}; {role} expires {time_left(expires, now())}")
     # The refresh has silently skipped every channel whose key is not on this host. With `--channel
     # beta`, the command now fails if beta's key is missing, whatever the state of other channels.
     # Without the option, it fails if a channel without its key has expired and is still supported.
@@ -209,8 +209,8 @@ def _expired_in_support(brand: str, state: State) -> Iterator[str]:
 
 def _is_supported(brand: str, channel: str) -> bool:
     """Return False only for a brand's own channel whose end of support has been reached."""
-    own = load_brand(brand_dir(brand))
-    end = own.support_end(channel) if channel in own.lines else None
+    selected = load_brand(brand_dir(brand))
+    end = selected.support_end(channel) if channel in selected.lines else None
     return end is None or now().date() < end
 
 

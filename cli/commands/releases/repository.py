@@ -124,7 +124,7 @@ def configure(
     """
     change = partial(_with_options, public_url=public_url, keep_releases=keep_releases)
     store = Store(repository_dir(repository, brand))
-    new = change(settings.load(store))
+    new = change(settings.load(store))  # This is a preview; the settings are saved further down.
     exists = store.exists()
     if not exists:
         click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
