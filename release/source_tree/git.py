@@ -225,6 +225,7 @@ class WorkTree:
         """
         names = list(map(str, paths))
         if names:
+            # `git commit --only` accepts only files that the index knows.
             self._git("add", "--force", "--intent-to-add", "--", *names)
         chosen = ("--", *names) if names else ("--allow-empty",)
         args = (*self._identity(), "commit", "--quiet", "--only", "-m", message, *chosen)
@@ -434,6 +435,7 @@ class WorkTree:
 
     def fetch(self, source: Path | str, commit: str) -> str:
         """Fetch a commit and its ancestors from `source` and return its ID. Raises GitError."""
+        # A local source may belong to another user. Fetching by ID needs version 2 of the protocol.
         serve = shlex.join(["git", *_SAFE_DIRECTORY, "upload-pack"])
         # SSH servers accept only the standard upload-pack command.
         is_local = str(source).startswith(("/", "file://"))

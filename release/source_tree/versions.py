@@ -42,12 +42,12 @@ def branch_of(channel: str) -> int:
 
 
 def line_of(channel: str) -> str:
-    """Return the version file's `line` for a channel."""
+    """Return the version file's `line`: the name of a brand's own channel, or "" for another."""
     return "" if channel in BRANCHES else channel
 
 
 def require_channel(tree: VersionFile, channel: str) -> None:
-    """Raise VersionTakenError if the tree has moved past a channel. Alpha starts a new line."""
+    """Raise VersionTakenError if the tree has moved past a channel. Alpha is always allowed."""
     branch = branch_of(channel)
     if branch == 0:  # Alpha.
         return
@@ -76,8 +76,8 @@ def next_version(
             f"the tree is at {current}, which was cut on {tree.cut_date}, after today ({today})",
             "check the clock",
         )
-    same_line = (current.build, current.branch) == (build, branch)
-    version = current if same_line else Version(build, branch, 0)
+    is_same_series = (current.build, current.branch) == (build, branch)
+    version = current if is_same_series else Version(build, branch, 0)
     # A free number below a published one would sort before that release.
     taken = (other.patch for other in published if (other.build, other.branch) == (build, branch))
     next_patch = max(taken, default=-1) + 1
@@ -111,6 +111,8 @@ def check_requested(
             f"{version} is a version of {version.channel}, not of {channel}",
             f"the BRANCH number of {channel} is {branch_of(channel)}",
         )
+    # With a later BUILD, the version may return to an earlier BRANCH. Only a tree that is on a
+    # brand's own channel is bound to that channel.
     if tree.line:
         require_channel(tree, channel)
     if version.build > tree.build_number_for(today):

@@ -49,14 +49,14 @@ def _entry(path: Path, digits: int) -> Entry | None:
     except FileNotFoundError, NotADirectoryError:
         return None
     if stat.S_ISLNK(mode):
-        kind = "120000"
+        git_mode = "120000"
         data = os.fsencode(os.readlink(path))
     elif stat.S_ISREG(mode):
-        kind = "100755" if mode & stat.S_IXUSR else "100644"
+        git_mode = "100755" if mode & stat.S_IXUSR else "100644"
         data = path.read_bytes()
     else:
         return None
     digest = hashlib.new("sha1" if digits == 40 else "sha256", usedforsecurity=False)
     digest.update(b"blob %d\0" % len(data))
     digest.update(data)
-    return Entry(kind, digest.hexdigest())
+    return Entry(git_mode, digest.hexdigest())

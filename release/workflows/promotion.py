@@ -6,8 +6,8 @@
 3. Run the destination's checks that have no result, and the release checks that the cut skipped.
 4. Write the destination's release notes, and publish, in one transaction.
 
-A machine that is installed from a release which was cut for a line takes its updates from that
-line. So such a release cannot go to any other channel.
+A *line* is a brand's own channel. A machine that is installed from a release which was cut for a
+line takes its updates from that line. So such a release cannot go to any other channel.
 """
 
 import datetime
@@ -170,7 +170,8 @@ def _lacks_only_checks(
 ) -> bool:
     """Return whether the destination has a gate that the release meets if its checks pass.
 
-    Raises RefusedError for any other refusal, so that no check runs in vain.
+    A failed check, or another unmet requirement of the gate, gives False, and the caller's own
+    preview reports it. Any other refusal raises RefusedError here. So no check runs in vain.
     """
     if standing_failures(request.facts.results or {}):
         return False

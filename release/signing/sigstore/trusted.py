@@ -20,7 +20,10 @@ def release_signers(keys: KeyDirectory) -> Verifier:
 
 
 def published_signers(session: Session, scratch: Path) -> Verifier:
-    """Return a verifier for a repository's signers. It needs `scratch`. Raises StrakeError."""
+    """Return a verifier for a repository's signers. Raises StrakeError.
+
+    The key files are downloaded into `scratch`, which must exist while the verifier is in use.
+    """
 
     def download(path: str) -> Path:
         target = session.find(path)

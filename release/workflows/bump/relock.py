@@ -4,9 +4,10 @@ The *base* is Strake's own list of packages, which each brand extends with a loc
 have a lock for each architecture.
 
 - If packages are named, only those move, with whatever their new versions require.
-- A full update leaves a held package out, and an update that names or requires it is refused.
+- A *hold* in a brand's holds.toml keeps a package at its version. A full update leaves a held
+  package out, and an update that names or requires it is refused.
 - No package goes back to an older version.
-- A product cannot change the base's lock.
+- A *product*, which is a brand in a git repository of its own, cannot change the base's lock.
 
 A lock puts each package into *sets* by its use, such as `image` for the root file system or
 `kbuild` for compiling the kernel. A `Catalogue` reads the mirror's indices. The *archive* is the
@@ -348,6 +349,7 @@ def _relock(
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
     catalogue = catalogue.for_architecture(relocked.architecture)
+    # Add the indices of contrib and non-free, if the lock has a package that the others lack.
     catalogue = catalogue.offering(
         package.name for package in relocked.after.packages if package.is_debian
     )
@@ -380,6 +382,7 @@ def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
         return set()
     installations = [installation for scope in scopes for installation in scope.installations]
     for name in names:
+        # None means an unknown name. That does not depend on the mirror, so the lookup is a stub.
         if all(
             hold.selected(name, installation, lambda _: None) is None
             for installation in installations
@@ -473,7 +476,7 @@ def _unavailable_unused(scope: _Scope, named: Collection[str], built: Brand) -> 
 
 
 def _unknown(name: str, installations: Iterable[Mapping[str, Stanza]]) -> BumpError:
-    known = {"kernel"}
+    known = {"kernel"}  # This name stands for all packages of the kernel.
     for installation in installations:
         known |= {*installation, *(origins.source(fields).name for fields in installation.values())}
     close = get_close_matches(name, known, 3)

@@ -23,6 +23,7 @@ from tools.debian.lock import NATIVE, LockedPackage
 from tools.debian.store import blob_path
 
 _KERNEL_SETS = frozenset({"kbuild", "source"})
+"""The sets (named groups of locked packages) with the kernel's build tools and its source."""
 _WIDTH = 72
 
 

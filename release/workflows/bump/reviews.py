@@ -1,7 +1,8 @@
 """Keep os/rootfs/maintainer-scripts.toml in step with the lock, as far as that needs no person.
 
-The file says for each package what takes the place of its scripts. Packages without scripts are
-added, and those that are gone are removed. A script that nobody has read yet stops the update.
+The build does not run the maintainer scripts of these packages, so the file says for each package
+what takes their place. Packages without scripts are added, and packages that are gone are removed.
+A script that nobody has read yet stops the update.
 
 The file lists a package under `no_script`, under `routine` or in `[replaced]`. The last two count
 as reviewed.
@@ -19,6 +20,7 @@ from tools.debian.lock import Lock, LockedPackage
 FILE = Path("os/rootfs/maintainer-scripts.toml")
 
 _SETS = frozenset({"docker", "image", "kubernetes", "metal"})
+"""The sets of the lock whose packages need a review."""
 _KERNEL = re.compile(r"linux-image-(\d.*|arm64)")
 """The kernel's packages, whose names vary. Their entry is `linux-image-amd64`."""
 

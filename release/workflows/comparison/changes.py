@@ -61,7 +61,8 @@ def corrected_notes(
 ) -> ChannelNotes:
     """Return a channel's published notes with the text that the checkout has for them now.
 
-    They stay as they are if the checkout lacks the history, or may be out of date.
+    They stay as they are if no commit since the release has edited the vendor's written notes, or
+    if the checkout lacks the history, or may be out of date.
     """
     checkout = guard.checkout
     version = parse_version(recorded.version)
@@ -77,6 +78,7 @@ def corrected_notes(
         text = notes.written_text(checkout.built, brand, start, end, (since, version))
         if text == recorded.text:
             return recorded
+        # `why_not_current` rejects every hotfix branch, but such a branch may correct notes.
         why = "" if checkout.hotfix_channel() else checkout.why_not_current()
         if why:
             guard.log(f"the notes of {version} stay as they are, because this checkout {why}")

@@ -14,7 +14,7 @@ the package at the older version.
 
 `Guard.lacking` makes the same comparison between the channels' current releases, for `./strake
 channels`. A version is BUILD.BRANCH.PATCH. BRANCH is 0 for a release that was cut into alpha, and
-any other BRANCH marks a hotfix.
+any other BRANCH marks a hotfix. A *line* is a brand's own long-term channel.
 
 An `Offer` is a release in a channel. Its `since` is when it entered the channel, and its `rollout`
 is the percentage of machines that get it. `checkout.own` is the git repository in which the user
@@ -290,6 +290,7 @@ class Guard:
             lost = []
         if problem:
             return [_unknown(old.version, problem)]
+        # For a product, show the ID of its own commit, and not that of the merged one.
         shown = ((self.checkout.find(change.id) or change.id, change.subject) for change in lost)
         return [
             Regression(Kind.COMMIT, commit, f"commit {commit[:12]} is missing: {subject}")

@@ -96,6 +96,7 @@ def older_packages(old: Contents, new: Contents) -> list[Regression]:
                     fixes = lost_fixes.setdefault(key, set())
                     has_changelog = "changes" in was
                     if has_changelog:
+                        # The downgrade loses what an update from `now` to `was` would fix.
                         fixes.update(fixed_cves(now, was))
     return [_older_package(*key, sorted(fixes)) for key, fixes in sorted(lost_fixes.items())]
 

@@ -148,9 +148,9 @@ def _identity(candidate: Candidate) -> Iterator[str]:
 
 
 def _digests(candidate: Candidate) -> Iterator[str]:
-    image = candidate.read_json("image-facts")["files"]
+    recorded = candidate.read_json("image-facts")["files"]
     for kind, file in (("disk", "disk.raw.zst"), ("slot", "root.slot"), ("uki", "strake.efi")):
-        if candidate.artifact(kind).sha256 != image[file]["sha256"]:
+        if candidate.artifact(kind).sha256 != recorded[file]["sha256"]:
             yield f"the {kind} artifact does not match the digest in image.json"
 
 
@@ -171,6 +171,7 @@ def _verity(candidate: Candidate) -> Iterator[str]:
 
 
 def _elf(candidate: Candidate) -> Iterator[str]:
+    # The build has examined the ELF files, and has listed the problems in this artifact.
     for error in candidate.read_json("elf")["violations"]:
         yield str(error)
 

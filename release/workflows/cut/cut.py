@@ -375,6 +375,7 @@ def _check(
     _require_checks_passed(verdicts)
     for variant in request.brand.variants[1:]:
         rootfs_tar = built.output(variant.role("tree"), "root.tar", request.root)
+        # The extensions' archives have been checked with the first variant.
         other = replace(candidate, rootfs_tar=rootfs_tar, archives={}, variant=variant)
         other_verdicts = run_checks(other, _prefixed(effects.detail, variant.name), checks)
         _require_checks_passed(other_verdicts, f" ({variant})")
@@ -447,6 +448,7 @@ def _sign_for_secure_boot(
     signer = request.boot_signing() if is_new_version else None
     built = artifact_set(request.root, brand, version)
     effects.detail(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
+    # A *role* names a build target. `live` is the UKI of the ISO image.
     has_iso = brand.formats is None or "iso" in brand.formats
     signed_roles = ("uki", "live") if has_iso else ("uki",)
     roles = [variant.role(role) for variant in brand.variants for role in signed_roles]

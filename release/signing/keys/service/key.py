@@ -109,7 +109,7 @@ class ServiceKey:
             return [signature.rjust((self.public.key_size + 7) // 8, b"\0")]
         if len(signature) != 2 * _P256_BYTES:
             return [signature]
-        # Azure and PKCS#11 return the two numbers side by side.
+        # Azure and PKCS#11 return the two numbers side by side. DER can have this length too.
         r, s = (int.from_bytes(half) for half in (signature[:_P256_BYTES], signature[_P256_BYTES:]))
         return [encode_dss_signature(r, s), signature]
 

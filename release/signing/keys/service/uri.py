@@ -25,6 +25,7 @@ _VARIABLE = "[A-Za-z_][A-Za-z0-9_]*"
 _SYNTAX = {
     AWS: _Syntax(
         "awskms:alias/acme",
+        # An ARN, an alias, a key ID, or the ID of a multi-region key.
         r"(arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:(key|alias)/[\w/-]+)|alias/[\w/-]+"
         r"|[0-9a-f-]{36}|mrk-[0-9a-f]{32}",
         {"region": "[a-z0-9-]+", "profile": r"[\w.@+-]+"},
@@ -35,6 +36,7 @@ _SYNTAX = {
     COMMAND: _Syntax(
         "command:./sign.sh?key=acme",
         r"[^\x00-\x1f]+",
+        # The key becomes an argument of the program, so it must not start with a hyphen.
         {"key": r"[^\x00-\x1f-][^\x00-\x1f]*", "secrets": f"{_VARIABLE}(,{_VARIABLE})*"},
     ),
 }

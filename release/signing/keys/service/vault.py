@@ -102,7 +102,7 @@ class _Server:
             hint = "set VAULT_ADDR or BAO_ADDR, as in https://vault.example.org:8200"
             raise ServiceError(f"{key}: the server's URL is not set", hint)
         self._client = Client(tls=self._tls, redirects=False)
-        self._role = setting("AUTH_ROLE")
+        self._role = setting("AUTH_ROLE")  # If it is set, a JWT login provides the token.
         self._token = ""
 
     def call(self, path: str, body: Mapping[str, object] | None = None) -> Any:
@@ -119,6 +119,7 @@ class _Server:
 
     def _refusal(self, error: StatusError, path: str, is_read: bool) -> ServiceError:
         reasons = _reasons(error)
+        # A missing key gives 404 without a message. A missing mount gives 404 with one.
         if error.status == HTTPStatus.NOT_FOUND and is_read and not reasons:
             return NoSuchKeyError(f"{self._key}: no such key at {without_secrets(self._url)}")
         hints: dict[int, str] = {
