@@ -35,6 +35,7 @@ _MAX_SCRIPT_SIZE = 1 << 20
 _RUN = re.compile(r"python[\d.]*[\"']?\s(?:[^\n;|&]*?\s)?-m\s*[\"']?([A-Za-z_][\w.]*)")
 """Captures MODULE in a command such as `python3 -I -m MODULE`."""
 _DOTTED_NAME = re.compile(r"(?<![\w./-])[A-Za-z_]\w*(?:\.\w+)+(?![\w/-])")
+"""Matches a name such as `services.update.agent`, unless it is part of a path."""
 _FILE = re.compile(rf"{PAYLOAD}/([\w/]+)\.py\b")
 _LAUNCHED = re.compile(r"/usr/lib/strake/[\w-]+ (\w+(?:\.\w+)+)")
 """Captures MODULE in a command such as `/usr/lib/strake/LAUNCHER MODULE`."""
@@ -169,7 +170,10 @@ class _Imports:
 
 
 def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
-    """Yield the modules that a module imports, also lazily, names in full, or runs as a program.
+    """Yield the names of the modules that the source `text` of the module `name` may use.
+
+    These are the modules that it imports, names in a string, or runs as a program. A name may
+    contain `_ANY`, or be no module at all. `package` says that `text` is an `__init__.py`.
 
     Imports under `TYPE_CHECKING` count too, because packages that load their submodules lazily
     declare them that way.
@@ -195,7 +199,8 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
             ):
                 yield from _string_literal(first) or _wildcard(first)
             case ast.Call(ast.Name("in_package"), [ast.Constant(str(commands)), *_]):
-                yield commands + _ANY  # A table of `services.lib.cli.commands`.
+                # `services.lib.cli.commands.in_package` loads commands from a package's modules.
+                yield commands + _ANY
             case ast.Constant(str(value)) if _DOTTED_NAME.fullmatch(value):
                 yield value  # A table of modules that are imported on demand.
             case ast.Constant(str(value)):

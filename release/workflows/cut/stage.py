@@ -111,7 +111,7 @@ def _try_lock(directory: Path) -> int | None:
         path = directory / _LOCK
         try:
             lock = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-        except FileNotFoundError:
+        except FileNotFoundError:  # Another cut has just removed the directory.
             continue
         if not locks.try_lock(lock):
             os.close(lock)

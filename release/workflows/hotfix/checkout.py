@@ -1,7 +1,8 @@
 """The user's git repository: where it has a release's commit, and its tags and hotfix branches.
 
-Usually, the user works in the tree from which releases are built. In a product, a release names a
-commit of the merged tree, while tags and branches are in the product's repository.
+Usually, the user works in the tree from which releases are built. A *product* is a brand in a git
+repository of its own, which is merged with Strake's sources for a build. Its releases name commits
+of that *merged tree*, while tags and branches are in the product's repository.
 """
 
 import re

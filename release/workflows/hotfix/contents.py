@@ -36,7 +36,11 @@ Package = Mapping[str, Any]
 
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _IMAGE_LIST = re.compile(r"packages|[a-z]+-packages-packed|packages(-packed)?-(?!packed)[a-z0-9]+")
-"""The kinds of artifacts that are an image's packages.json, compressed or not, of any variant."""
+"""The kinds of artifacts that are an image's packages.json, compressed or not, of any variant.
+
+Examples are `packages`, `metal-packages-packed` and `packages-arm64`. Plain `packages-packed` does
+not match, because it is only a compressed copy of `packages`.
+"""
 _PART_LIST = re.compile(r"(sysext|toolbox)-cyclonedx.*")
 """The kinds of artifacts that are the SBOM of an extension or of the toolbox."""
 
@@ -89,6 +93,7 @@ def of_withdrawn(store: Store, state: State, channel: str, version: Version) -> 
     """Read a withdrawn release, or return None if its files have been removed."""
     with suppress(StrakeError, OSError):
         if commit := published_commit(store, state, channel, version):
+            # No offer gives the manifest's digest now, and its file is named SHA256.NAME.
             for path in (store.targets / channel / str(version)).glob(f"*.{MANIFEST}"):
                 manifest = parse_manifest(path.read_bytes(), str(path))
                 locate = partial(_locate, store, channel, version)

@@ -114,6 +114,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
 
 def require_supported_base(tree: WorkTree, commit: str) -> None:
     """Raise HotfixError if a commit's release commands would ignore the published rules."""
+    # Such a commit has the directory release/cut, which has since moved, and no release/rules.
     has_old_layout = tree.has_path(commit, Path("release/cut"))
     if has_old_layout and not tree.has_path(commit, Path("release/rules")):
         raise HotfixError(

@@ -1,8 +1,9 @@
 """Run one check in a process group of its own, with a time limit.
 
-`runner` calls `execute` for each check of a qualification. A job is either a `row` of
-tests/checks.toml, or the brand's `own` check. Most checks test the files of a release. One with
-`tests_source` tests its source instead, and so runs in a checkout of the release's commit.
+`runner` calls `execute` for each check of a qualification. A job's `row` is its entry in
+tests/checks.toml. For a brand's own check, `own` is set, and `row` is a stand-in with default
+values. Most checks test the files of a release. One with `tests_source` tests its source instead,
+and so runs in a checkout of the release's commit.
 
 A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and journals in
 `STRAKE_EVIDENCE`. It inherits no variable that names the caller's repository or holds a key.
@@ -260,7 +261,8 @@ def _wait(process: subprocess.Popen[bytes], limit_s: float, tick: Callable[[], N
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
-    # pytest cleans up only on SIGINT, but a child of a background job ignores that signal.
+    # pytest cleans up only on SIGINT. But if this process ignores that signal, as a shell's
+    # background job does, the check has inherited that, and gets SIGTERM instead.
     is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN
     try:
         if process.poll() is None:

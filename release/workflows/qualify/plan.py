@@ -58,7 +58,10 @@ class Job:
 
     @property
     def follows_channel(self) -> bool:
-        """Whether the check starts from the channel's release, or without one from the subject."""
+        """Whether the check updates a machine that starts on the channel's current release.
+
+        If the channel has none, the machine starts on the release under test.
+        """
         return "--from-channel" in self.row.command
 
     @property

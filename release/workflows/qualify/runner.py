@@ -239,6 +239,7 @@ def _explaining_full_disk(directory: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
+        # An error that names its file gets a more exact message from the command line's handler.
         if error.errno not in (errno.ENOSPC, errno.EDQUOT) or error.filename:
             raise
         raise QualifyError(

@@ -15,6 +15,7 @@ from release.signing.sigstore.signers import p256_key
 from release.workflows.qualify.errors import QualifyError
 
 _VARIABLE = re.compile(r"(?:^|\bpin-source=)env:([^;&]+)")
+"""Captures NAME in the key URI `env:NAME`, and in a token URI's `pin-source=env:NAME`."""
 
 
 def qualifier(keys: KeyDirectory, given: Signer | None = None) -> KeySigner:

@@ -1,6 +1,8 @@
 """The table of checks in `checks.toml`, which pytest, `./strake try` and `./strake qualify` read.
 
-The file's opening comment describes a row.
+The file's opening comment describes a row. An *area* is a named list of source paths in its table
+`[areas]`. A check's `paths` are the files whose change can affect it: those of the area `all`, of
+the areas that its row names, and of the area GROUP-scenarios, and the row's own paths and tests.
 """
 
 import shlex
@@ -161,7 +163,7 @@ def required(channel: str, *, long: bool) -> tuple[Check, ...]:
 def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Check, ...]:
     """Return the checks that a change to these files can affect.
 
-    A unit test affects only a check that names it. A file in no area affects every check.
+    A unit test affects only a check that runs it. A file in no area affects every check.
     """
     checks = tuple(checks)
     names: set[str] = set()
@@ -187,6 +189,7 @@ def _known_paths() -> frozenset[str]:
 
 
 def _runs_test(check: Check, path: str) -> bool:
+    """Return whether a check lists a test file, or tests the source of that file's service."""
     if path in check.tests:
         return True
     if not path.startswith("services/"):  # Only the services' unit tests are part of other checks.

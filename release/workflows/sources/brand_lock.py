@@ -26,6 +26,7 @@ def lock_brand_sources(root: Path, store: Path, directory: Path, lock: Lock) -> 
             packages = locks.load(path).packages if path.exists() else ()
         if packages:
             catalogue = commands.open_catalogue(root, store, architecture=architecture)
+            # Add the indices of contrib and non-free, if a package is not in the others.
             catalogue = catalogue.offering(
                 package.name for package in packages if package.is_debian
             )
