@@ -83,7 +83,7 @@ def copy(
     place = ShellDirectory.destination(destination, resolve_from_caller(Path()))
     source = open_repository(repository, keys, brand)
     source.store.refuse_moved()
-    require_restored(source.store)
+    require_restored(source.store)  # A repository whose restore is unfinished must not be copied.
     state = source.state()
     assert state is not None
     done = send_copy(source.store, state, place, backup=backup, checksum=checksum, dry_run=dry_run)
@@ -223,6 +223,7 @@ def _take_copies(
 
 
 def _go_on_from_backup(repo: Repository, *, pause: bool) -> None:
+    """Make a restored backup acceptable to machines that have seen a later state, now lost."""
     change = recovery.move_past_lost_state(repo, now(), log, pause=pause)
     repo.deliver(click.get_current_context().params)
     print_effect(change, dry_run=False)

@@ -72,7 +72,7 @@ def serve(
     with _listen(path, watch, host, port, look) as server:
         # SIGTERM is the normal way to stop a server, so it is not a failure.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
-        watch.poll()
+        watch.poll()  # This starts the first verification, in the background.
         click.echo(server.url)
         with suppress(KeyboardInterrupt):
             server.serve_forever()

@@ -77,7 +77,9 @@ def sources(
     with download_bar("sources") as (note, progress):
 
         def catalogue() -> Catalogue:
+            """Open the Debian mirror's indices. This is called only if they are needed."""
             archive.restore(packages, repo.store.directory, store)  # Only the catalogue reads them.
+            # Expired indices do no harm, because only locked versions are looked up.
             return commands.open_catalogue(tree.root, store, note, progress, allow_expired=True)
 
         network = Network(

@@ -174,9 +174,12 @@ def _verify(
 
 
 def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission]:
-    """Return what an export says that it has left out.
+    """Return what an OCI export has left out of each channel, or nothing for a full repository.
 
-    Its catalog is not signed, so it cannot excuse a file that an update of a machine needs.
+    The export's catalog records the filters that it was made with. The catalog is not signed, so it
+    cannot excuse a file that an update needs. The filters are therefore narrowed: `even_current`,
+    which drops releases that machines still install, is ignored, and only the kinds of files that
+    install a new machine may be missing.
     """
     catalog = source_catalog(session)
     if not catalog:
@@ -206,6 +209,7 @@ def _print(report: Report, *, with_files: bool) -> None:
 
 
 def _print_releases(report: Report, *, with_files: bool) -> None:
+    # A channel's releases come newest first, so in reverse, the newest is the one that stays.
     newest = {release.channel: release for release in reversed(report.releases)}
     listed = [
         release

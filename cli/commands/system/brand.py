@@ -213,12 +213,14 @@ def lock_brand(selected: Brand, *, as_json: bool = False, keep_versions: bool = 
 
     notes: list[str] = []
     with hold_check.relocking(), spinner("resolving the packages, and test-installing them"):
-        modules_after, gaps = module_lock.update(repo_root(), store_dir(), selected, held)
+        modules_after, module_warnings = module_lock.update(
+            repo_root(), store_dir(), selected, held
+        )
         after = lock_packages(
             repo_root(), store_dir(), selected, notes.append, keep_versions, all_holds
         )
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, after)
-    for line in (*warnings, *gaps):
+    for line in (*warnings, *module_warnings):
         click.echo(f"warning: {line}", err=True)
     changed = [
         str(change) for change in (*changes(before, after), *changes(modules_before, modules_after))
@@ -252,6 +254,7 @@ def check(selected: Brand) -> None:
     _exit_if_any(len(mismatches), selected)
     click.echo(f"building the images of {selected.name}, which can take many minutes", err=True)
     built = artifact_set(root, selected, load(root).version)
+    # Names that programs depend on, such as /usr/lib/strake, do not count as traces.
     clean = allow_internal_names(selected.clean, root)
     traces: set[str] = set()
     for variant in selected.variants:
@@ -287,6 +290,7 @@ def migrate_notes(selected: Brand) -> None:
         return
     tree = WorkTree(repo_root())
     tree.require_full_history()
+    # The unreleased text is what has been added to the file since the commit of the newest release.
     last_cut, _ = next(notes.cuts(tree, selected), ("", None))
     released = notes.written_files(tree, selected, last_cut) if last_cut else {}
     text = written_notes.publishable(textfile.read(single))

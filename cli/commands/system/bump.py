@@ -225,6 +225,7 @@ def _with_known_fixes(report: Report, root: Path, brand: Path) -> Report:
     debian_release = locked.get("base-files", "").partition(".")[0]
     try:
         feeds = open_feeds(FeedFlags(offline=True), audit_settings.load(brand))
+        # `change` is a source package's name, its old version and its new version.
         return report.with_fixes(
             lambda *change: assess.fixed_between(feeds, debian_release, *change)
         )

@@ -33,6 +33,7 @@ _OLD_SETTINGS = (
     "cpu-period", "cpu-quota", "cpu-shares", "cpuset-cpus", "cpuset-mems", "isolation", "memory",
     "memory-swap", "security-opt",
 )  # fmt: skip
+"""Options of the old builder that take a value. They are ignored with a warning."""
 _UNSUPPORTED = ("call", "cgroup-parent", "policy")
 
 
@@ -137,7 +138,7 @@ def build(**options: Any) -> None:
     `docker buildx build`. The build runs in the buildkitd or dockerd of this machine, or else in a
     private daemon from locked packages, which needs no root.
     """
-    activate(repo_root(), cache_dir())
+    activate(repo_root(), cache_dir())  # This makes the generated protobuf modules importable.
     # Importing the build's modules creates many objects and no garbage, so collecting would only
     # cost time.
     gc.disable()

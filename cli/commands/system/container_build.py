@@ -1,4 +1,9 @@
-"""The work of `./strake container build`: from its options to a daemon, and back to its output."""
+"""The work of `./strake container build`: from its options to a daemon, and back to its output.
+
+The build runs in a buildkitd or dockerd that is already running, or else in the *private* daemon,
+which this command starts from locked packages. An output of the type `image` stays in the daemon,
+`registry` is pushed, and `docker` without a destination stands for `--load`.
+"""
 
 __lazy_modules__ = [
     "cli.progress.builds",
@@ -143,6 +148,7 @@ def _outputs(options: Options) -> list[Output]:
 
 
 def _with_push(outputs: list[Output]) -> list[Output]:
+    """Apply --push: make the `image` outputs push, or else add a `registry` output."""
     images = [output for output in outputs if output.type == "image"]
     pushed = [replace(image, attrs={**image.attrs, "push": "true"}) for image in images]
     outputs = [output for output in outputs if output.type != "image"] + pushed
@@ -171,7 +177,8 @@ def _is_load(output: Output) -> bool:
 def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[Client], Result]:
     """Return the function that builds with a client.
 
-    The options are parsed now, so that a mistake is reported before a daemon starts.
+    The options are parsed now, so that a mistake is reported before a daemon starts. `empty` is an
+    empty directory, which is the context when the context is given as `-`.
     """
     here = Path()
     env = os.environ
@@ -253,6 +260,8 @@ def _file_or_text(context: str, file: str | None) -> tuple[str | None, bytes | N
         raise BuildKitError("standard input cannot be both the context and the Dockerfile")
     if "-" in (context, file):
         text = sys.stdin.buffer.read()
+        # Docker also takes the context as an archive on standard input, which is not supported. The
+        # signs of that are a NUL byte, or a Dockerfile that is named separately.
         if b"\0" in text or (file and file != "-"):
             raise BuildKitError("standard input can be only a Dockerfile", _ARCHIVE_HINT)
         return None, text

@@ -1,4 +1,8 @@
-"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
+"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages.
+
+The *base list* is os/packages/packages.toml, which all brands share. A *hold* in a brand's
+holds.toml keeps a package at its locked version.
+"""
 
 __lazy_modules__ = ["tools"]
 
@@ -118,6 +122,7 @@ def _lock(names: tuple[str, ...], as_json: bool, keep_versions: bool) -> None:
     root = repo_root()
     lists = commands.package_list_paths(root, names)
     if not names:
+        # A snapshot list pins the archive of a past day, so its lock changes only with the list.
         lists = tuple(
             path for path in lists if not (commands.is_snapshot(path) and commands.is_locked(path))
         )
@@ -153,7 +158,7 @@ def _write_locks(
         # The holds of all brands apply to the base's list, and to no other list.
         is_base_list = path == commands.package_list_path(root)
         old_lock_file = commands.lock_file_of(path, arch)
-        held = partial(holds.kept, all_holds, ())
+        held = partial(holds.kept, all_holds, ())  # With no locked packages, this keeps none.
         if all_holds and is_base_list and old_lock_file.exists():
             held = _held_in(old_lock_file, all_holds, root, arch)
         with download_bar("lock") as (note, progress):
@@ -255,6 +260,7 @@ def sync(directory: Path, as_json: bool) -> None:
         for brand in _brands():
             for architecture in debian_architectures(brand) if brand.packages else ():
                 own = load_brand_lock(brand, architecture)
+                # Some are .deb files in the brand's directory, which cannot be downloaded.
                 local_files.add_to_store(own.packages, brand.directory, store_dir())
                 done += sync_packages(own.packages, directory, store_dir(), progress)
             if for_modules := module_lock.load(brand).packages:

@@ -254,6 +254,7 @@ def _from_to(old: Base, new: Base) -> str:
 def _fetch_current_base(bases: BaseCache, root: Path, settings: Settings) -> None:
     """Put the base that the product had before the update into the cache. Raises ProductError."""
     if not bases.git.has_commit(settings.base.commit):
+        # A base that came from a package is stored in the product's own repository.
         bases.from_git(settings.sources or str(root), settings.base.commit)
 
 
@@ -325,6 +326,7 @@ def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
     layout = MergedTree.of(root, cache_dir())
     layout.sync(repo_root())
     if layout.product.branch().startswith("hotfix/"):
+        # A hotfix branch may pin a base so old that its commands would ignore the published rules.
         require_supported_base(layout.merged, "HEAD")
     environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
     program = [str(layout.merged.root / "strake"), *args]

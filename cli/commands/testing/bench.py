@@ -1,4 +1,9 @@
-"""`./strake bench`: run benchmarks and print the results next to their limits and targets."""
+"""`./strake bench`: run benchmarks and print the results next to their limits and targets.
+
+Each result is a `Row`. Three helpers set up what a benchmark needs: `activate` makes the generated
+protobuf modules importable, `prepare` compiles etcd's modules into the cache, and `containers`
+builds the root file system and returns a lab backend that runs it in namespaces.
+"""
 
 __lazy_modules__ = [
     "cli.builds",

@@ -99,8 +99,8 @@ def etcd(
         raise click.UsageError(
             "--beside cannot be used with --upstream, whose members do not mix with ours"
         )
-    activate(repo_root(), cache_dir())
-    prepare(repo_root(), cache_dir())
+    activate(repo_root(), cache_dir())  # This makes the generated protobuf modules importable.
+    prepare(repo_root(), cache_dir())  # This compiles etcd's modules, before the members start.
     where = directory or Path(tempfile.mkdtemp(prefix="strake-torture-"))
     plan = Plan(
         seconds=minutes * 60,

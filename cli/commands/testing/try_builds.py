@@ -161,4 +161,5 @@ def remote(target: str | None) -> None:
             )
 
     with scenario() as context:
+        # It gets the command line that runs `./strake`, and the digests of the local build.
         try_remote(context, [*same_python(), "-m", "cli"], digests_of(run_build(address)), build)
