@@ -107,7 +107,10 @@ class MemberClient:
     async def _connect(
         self, hosts: list[str], errors: dict[str, str]
     ) -> tuple[str, AsyncConnection] | None:
-        """Return the first connection that succeeds, and add the failures to `errors`."""
+        """Return the first connection that succeeds, and add the failures to `errors`.
+
+        The attempts start in order, each when one has failed or after `_HEAD_START_S`.
+        """
         attempts: dict[asyncio.Task[AsyncConnection], str] = {}
         try:
             while hosts or attempts:
@@ -154,6 +157,8 @@ class MemberClient:
         urls = (*own.api_urls, *(self._etcd.servers if self._etcd else ()))
         hosts = list({urlsplit(url).hostname or "" for url in urls})
         random.shuffle(hosts)  # Spread the workers over the members.
+        # A member tries itself first, and its own URL is the first. A worker tries the member that
+        # responded last.
         first = urlsplit(urls[0]).hostname if own.is_member else self._preferred
         return sorted(hosts, key=lambda host: host != first)
 

@@ -1,8 +1,7 @@
 """The table of checks in `checks.toml`, which pytest, `./strake try` and `./strake qualify` read.
 
-The file's opening comment describes a row. An *area* is a named list of source paths in its table
-`[areas]`. A check's `paths` are the files whose change can affect it: those of the area `all`, of
-the areas that its row names, and of the area GROUP-scenarios, and the row's own paths and tests.
+The file's opening comment describes a row. An *area* is a named list of source paths in `[areas]`.
+A check's `paths` are the files whose change can affect it: its areas, its own paths and its tests.
 """
 
 import shlex
@@ -189,7 +188,7 @@ def _known_paths() -> frozenset[str]:
 
 
 def _runs_test(check: Check, path: str) -> bool:
-    """Return whether a check lists a test file, or tests the source of that file's service."""
+    """Return whether a check lists a test file, or runs a service's unit tests that include it."""
     if path in check.tests:
         return True
     if not path.startswith("services/"):  # Only the services' unit tests are part of other checks.

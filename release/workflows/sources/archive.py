@@ -41,6 +41,7 @@ _LOCKS = (
     "3rdparty/debian/bullseye.lock",
     "3rdparty/debian/forky.lock",
 )
+"""The locks that all brands share. Those in 3rdparty have interpreters and other tools."""
 TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm", "vm-arm64"})
 """The package sets that no build of a release uses, and that the archive may therefore lack."""
 
@@ -226,6 +227,7 @@ def _share(package: LockedPackage, source: Path, target: Path) -> bool:
     """Hard-link or else copy a package. Return False if `source` is missing or damaged."""
     if not stores.has_package(source, package):
         return False
+    # The temporary `file` is also the lock on `target`, so it is opened even for a hard link.
     with stores.partial(target, package.sha256) as file, stores.as_store_error(target):
         link = target.with_name(f".link-{package.sha256}")
         link.unlink(missing_ok=True)

@@ -4,8 +4,9 @@
     VERSION/               hard links with the files' names, `sources.json`, `SHA256SUMS` and
                            `index.html`
 
-VERSION appears only when it is complete, or when its gaps were accepted. For a bucket, it is
-written in the cache and then uploaded, the page last.
+A *gap* is a part of the release whose source cannot be found. VERSION appears only when it has no
+gaps, or when the user has accepted them. For a bucket, it is written in the cache and then
+uploaded, with `index.html` last.
 """
 
 import hashlib
@@ -155,7 +156,7 @@ def _python_sources(
 
 
 def _collected(directory: Path, folder: str) -> tuple[str, bytes] | None:
-    """Return the name and the content of the file that any release has in a folder."""
+    """Return the name and content of an sdist that an earlier run has collected in `folder`."""
     if not directory.is_dir():
         return None
     for release in sorted(directory.iterdir(), key=str, reverse=True):
@@ -186,7 +187,8 @@ def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> Non
         source = blob if is_from_debian else local / row["path"]
         contents.transfer(source, target / row["path"], row["sha256"], row["size"])
 
-    out.replace(target / INDEX, (local / INDEX).read_bytes())  # It claims the folder.
+    # The index goes first, so that `_check_replaceable` lets an interrupted upload be repeated.
+    out.replace(target / INDEX, (local / INDEX).read_bytes())
     in_parallel(upload, index["files"], TRANSFERS)
     for name in ("SHA256SUMS", "index.html"):
         out.replace(target / name, (local / name).read_bytes())

@@ -83,6 +83,8 @@ def _member(name: str, path: Path, size: int) -> tarfile.TarInfo:
 def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> bytes:
     """Return the configuration of the kernel that was compiled for a release.
 
+    If the release lacks that file, the options come from the `symbols` in its kernel.json.
+
     Raises:
         ReleaseError: the published file is damaged.
     """

@@ -97,14 +97,17 @@ def _chunks(parts: Iterable[bytes], size: int) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _wrapper(passphrase: str, salt: bytes, work_factor: int) -> ChaCha20Poly1305:
-    """Return the cipher that wraps and unwraps the file key."""
+    """Return the cipher that wraps and unwraps the file key.
+
+    Its key is used for only one message, so the format fixes its nonce at 12 zero bytes.
+    """
     key = hashlib.scrypt(
         passphrase.encode(),
         salt=b"age-encryption.org/v1/scrypt" + salt,
         n=1 << work_factor,
         r=8,
         p=1,
-        maxmem=(1024 << work_factor) + (1 << 20),
+        maxmem=(1024 << work_factor) + (1 << 20),  # scrypt needs 128 * r * n bytes, plus some.
         dklen=32,
     )
     return ChaCha20Poly1305(key)

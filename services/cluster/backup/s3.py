@@ -65,6 +65,7 @@ def headers(
     place = urlsplit(url)
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(now))
     checksum = {"content-md5": md5} if md5 else {}
+    # The signature requires the headers in alphabetical order.
     signed = checksum | {"host": place.netloc, "x-amz-content-sha256": sha256, "x-amz-date": stamp}
     names = ";".join(signed)
     lines = "".join(f"{name}:{text}\n" for name, text in signed.items())

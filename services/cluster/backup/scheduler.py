@@ -105,6 +105,7 @@ class Scheduler:
                     await self._attempt(report.schedule, report)
 
     async def own_etcd(self) -> OwnEtcd:
+        """Ask this member's etcd for its state. If it does not answer, both fields are False."""
         with suppress(StoreError), closing(GatewayClient(self._etcd)) as etcd:
             answer = await etcd.call("maintenance/status", {})
             is_full = any("NOSPACE" in error for error in answer.get("errors", ()))

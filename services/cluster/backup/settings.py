@@ -70,6 +70,7 @@ def _check_bucket(destination: str, credentials: Mapping[str, str]) -> None:
 def _check_url(text: str, what: str) -> None:
     try:
         url = urlsplit(text)
+        # Reading `url.port` raises ValueError if the port is not a number in the valid range.
         is_valid = text.startswith(("http://", "https://")) and url.hostname and url.port != 0
     except ValueError:
         is_valid = False

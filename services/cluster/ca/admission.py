@@ -1,8 +1,8 @@
 """The routes that need no certificate: machines join, and machines and people renew.
 
-A machine joins with a token, and sends its public key and its `proof`. The cluster stores the key
-and the proof's hash in an `Enrollment`. From then on, the proof alone gets a new certificate for
-that key, even if the last one has expired.
+A machine joins with a token, and sends its public key and its `proof`, a secret that it derives
+from its private key. The cluster stores the public key and the proof's hash in an `Enrollment`.
+From then on, the proof alone gets a new certificate for that key, even if the last one has expired.
 
 A join also depends on these keys in etcd:
 
@@ -127,15 +127,15 @@ class Admissions:
                     state, machine_id, token_id, secret, proof, time.time(), address
                 )
                 enrollment = replace(applicant, metadata=join_token.metadata)
-                change, lost_keys = _plan_join(state, machine_id, enrollment, join_token)
+                change, lost_metadata = _plan_join(state, machine_id, enrollment, join_token)
                 if await records.commit(member.store, change):
                     break
         await member.update_etcd_user(name)
-        if lost_keys:
+        if lost_metadata:
             message = (
                 "machine %s has a new key, so `fleetctl metadata set` must set these again: %s"
             )
-            log.warning(message, machine_id, ", ".join(lost_keys))
+            log.warning(message, machine_id, ", ".join(lost_metadata))
         log.info("machine %s (%s) has joined with the token %s", machine_id, address, token_id)
         return await self._answer(issued, state.trust, enrollment)
 
@@ -281,6 +281,7 @@ def _plan_join(
         records.MACHINES + machine_id: enrollment,
         records.TOKENS + enrollment.token: replace(join_token, used=join_token.used + 1),
     }
+    # The transaction also fails if one of these three keys has changed since `state` was read.
     change = state.change(values, f"machines/{machine_id}", overrides_key, records.ROTATION)
     overrides = state.others.get(overrides_key)
     previous = state.machines.get(machine_id)

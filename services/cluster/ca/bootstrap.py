@@ -3,7 +3,8 @@
 It runs with the member's `root` certificate, because the member's own etcd user may not exist yet.
 
 The *seed* is the cluster's initial settings in a member's config. Its `Bootstrap` part has the
-first join token, grants, container network and administrator.
+first join token, grants, container network and administrator. `Trust` is the record in etcd that
+lists the cluster's CAs and members. An empty `Record` is a flag: only its key's existence counts.
 """
 
 from __future__ import annotations

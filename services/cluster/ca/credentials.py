@@ -104,6 +104,7 @@ class Credentials:
 async def _in_thread(call: Callable[[], Admission]) -> Admission:
     """Like `asyncio.to_thread`, but a call that hangs does not delay fleetd's exit."""
     future: Future[Admission] = Future()
+    # A running future cannot be cancelled, so the thread can always set its result.
     future.set_running_or_notify_cancel()
 
     def run() -> None:
