@@ -57,6 +57,7 @@ CHOOSES_CHANNEL = "chooses_channel"
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _KIND = re.compile(r"[a-z][a-z0-9-]{0,31}")
 _SHARED_KINDS = ("certificate", "notes", "manual", "sdist", "wheel", "wheel-programs")
+"""The kinds that all architectures share. Any other kind without a suffix is for x86-64."""
 _RESERVED_KEYS = frozenset({"format", "version", "artifacts"})
 
 
@@ -128,7 +129,9 @@ class Manifest:
         suffix = f"-{Kind.SLOT}"
         kinds = sorted(artifact.kind for artifact in self.artifacts)
         others = tuple(kind.removesuffix(suffix) for kind in kinds if kind.endswith(suffix))
-        # Only lean's kinds have no prefix, so a pair such as `metal-slot` and `slot` reveals lean.
+        # `others` are the flavors with a prefixed slot, such as metal. Only lean's kinds have no
+        # prefix, so any kind that occurs both with and without one, such as `metal-slot` and
+        # `slot`, shows that the release has lean too.
         has_twins = any(f"{other}-{kind}" in kinds for other in others for kind in kinds)
         return (LEAN, *others) if has_twins or not others else others
 
@@ -149,7 +152,11 @@ class Manifest:
         return variants.of(architecture, self.flavors[0])
 
     def channel_followed(self, page: str) -> str:
-        """Return the channel that a machine follows if it is installed from a channel's page."""
+        """Return the channel that a machine follows if it is installed from this release's images.
+
+        `page` is the channel from whose download page the images come. If the machine chooses its
+        channel and `page` is a brand's own channel, the result is a description, and not a name.
+        """
         if line := self.fields.get(LINE):
             return str(line)
         if self.fields.get(CHOOSES_CHANNEL) and page in BRANCHES:

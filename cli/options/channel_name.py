@@ -1,4 +1,8 @@
-"""The names of channels on the command line."""
+"""The names of channels on the command line.
+
+`BRANCHES` are the built-in channels: alpha, beta and stable. A channel of a brand's own, such as
+lts2027, is a *line*. `LINE_NAME` matches the names that a line can have.
+"""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

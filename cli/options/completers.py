@@ -45,6 +45,7 @@ def complete_targets(context: click.Context, parameter: click.Parameter, prefix:
     for name in brand_names(root):
         brand = load_brand(root / "os/brands" / name)
         targets.update(artifact_set(root, brand, load(root).version).targets)
+    # The progress display keeps the duration of every step that has run, by the step's name.
     try:
         durations = json.loads((cache_dir() / "durations.json").read_text())
     except OSError, ValueError:

@@ -52,4 +52,5 @@ def service_uri(text: str, base: Path) -> ServiceUri:
     if not (program.is_relative_to(repo_root()) and base.is_relative_to(repo_root())):
         return replace(uri, path=str(program))
     path = os.path.relpath(program, base)
+    # Without a slash, the URI would name a program on PATH.
     return replace(uri, path=path if "/" in path else f"./{path}")

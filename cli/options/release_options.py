@@ -183,7 +183,7 @@ def brand_dir(brand: str) -> Path:
 def open_keys(given: Path | None, brand: str) -> KeyDirectory:
     """Open the key directory. Passphrases and PINs are prompted for on the terminal."""
     directory = keys_dir(given, brand)
-    clean_guard.protect(directory / PRIVATE)
+    clean_guard.protect(directory / PRIVATE)  # Keep `git clean` from deleting the private keys.
     return KeyDirectory(directory, prompt_secret)
 
 
@@ -221,7 +221,7 @@ def _with_keys(directory: Path, keys: Path | None, brand: str) -> CommandReposit
         """Note the new state on this host, so that an old copy is recognised, and write pages."""
         last_seen.remember(store, state)
         if not store.is_bucket:
-            clean_guard.protect(directory)
+            clean_guard.protect(directory)  # Keep `git clean` from deleting the repository.
         write_pages(state)
 
     def facts(channel: str, offer: Offer) -> ReleaseFacts:

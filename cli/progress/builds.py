@@ -2,6 +2,8 @@
 
 Estimates come from each step's previous duration, which is stored in a small file in the cache. A
 step that has not run before shows only its elapsed time.
+
+A step ends with the line `done in 1.2 s`, or with an `error:` line that a `hint:` line may follow.
 """
 
 import json
@@ -163,6 +165,7 @@ class Progress:
         done = sum(row.finished_at is not None for row in self._rows.values())
         steps = self._durations.last(f"{self._run}: steps")
         if steps is None or steps < self.steps_run:
+            # No usable count is on record. Assume one step for each target, and add those seen.
             steps = len({*self._targets, *map(target_address, self._rows)})
         remaining = self._durations.remaining(f"{self._run}: seconds", now - self._started)
         rest = f", {_format_duration(remaining)} left" if remaining and remaining >= 1 else ""

@@ -65,7 +65,10 @@ def _origin(run: Run) -> str:
 
 
 def _rounded(text: str) -> str:
-    """Keep three digits of a size and two of a time, rate or ratio. More would not repeat."""
+    """Round each size in a text to three significant digits, and any other quantity to two.
+
+    Further digits would differ from one run of the benchmark to the next.
+    """
 
     def shorten(number: re.Match[str]) -> str:
         return f"{Context(prec=3 if number[1] else 2).create_decimal(number[0]):,f}"

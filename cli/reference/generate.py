@@ -29,6 +29,11 @@ def outdated(root: Path, strake: click.Command) -> dict[str, str | None]:
 
 
 def _files(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
+    """Yield the path and the wanted text of each file.
+
+    The existing pages come first, with their quoted figures updated. A page that is generated in
+    full may be among them, and is yielded again later. The caller keeps the last text.
+    """
     runs = results.load(root / results.FILE)
     written = {f"docs/{path}": source.text for path, source in pages.load(root / "docs").items()}
     for path, text in {**written, "README.md": (root / "README.md").read_text("utf-8")}.items():

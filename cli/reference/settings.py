@@ -2,6 +2,10 @@
 
 The keys come from the parsers, and so do the types and defaults of brand.toml. `settings.toml` has
 the descriptions. A key without a description is an error, and so is a description without a key.
+
+In `settings.toml`, `keys` has the descriptions, and `before` and `after` are the text around a
+page's tables. For brand.toml, `notes` has the text below each table, and `sample` has values for
+the keys that the default brand does not set.
 """
 
 import datetime

@@ -28,6 +28,12 @@ Flavors = Mapping[str, Assessment]
 
 @dataclass(frozen=True, slots=True)
 class _Entry:
+    """An entry of the feed, whose body is `text` followed by a list of `items`.
+
+    `key` makes its ID unique. It links to the page of `version`, or without `has_page`, to that of
+    the channel.
+    """
+
     time: str
     key: str
     title: str
@@ -119,6 +125,7 @@ def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Ite
 def _of_discoveries(
     brand: Brand, channel: str, releases: Sequence[tuple[Offer, Flavors]]
 ) -> Iterator[_Entry]:
+    """Yield an entry for each time (`since`) at which vulnerabilities were first published."""
     by_time: dict[str, list[Vulnerability]] = {}
     for flaw in _distinct(flaw for _, flavors in releases for flaw in _all(flavors)):
         by_time.setdefault(flaw.since, []).append(flaw)
@@ -156,6 +163,7 @@ def _all(flavors: Flavors) -> list[Vulnerability]:
 
 
 def _distinct(flaws: Iterable[Vulnerability]) -> list[Vulnerability]:
+    """Keep one of each ID and package, which several flavors or releases may have."""
     return most_severe_first({(flaw.id, flaw.package): flaw for flaw in flaws}.values())
 
 

@@ -44,6 +44,7 @@ class AuditBaseline:
                 targets[parse_version(about["version"])] = target
         advised = {}
         for variant, targets in lists_by_variant.items():
+            # Take the newest release that is not after `version`, or else the oldest one.
             nearest = max((other for other in targets if other <= version), default=min(targets))
             data = session.read(targets[nearest])
             advised[variant] = nearest, vulnerabilities.decode(data, targets[nearest].path)
@@ -78,6 +79,7 @@ class AuditBaseline:
         if report.flavor not in self.advised:
             return ""
         version, published = self.advised[report.flavor]
+        # The baseline may be of another release. Compare only the packages that this one ships.
         shipped = {LINUX, *(source.name for source in (*contents.sources, *contents.wheels))}
         shared = tuple(entry for entry in published.vulnerabilities if entry.package in shipped)
         (draft,) = statements.drafts([report], now)
@@ -89,6 +91,7 @@ class AuditBaseline:
         for digest in sorted(self.decisions.retracted.intersection(own)):
             if own[digest].status is not Ruling.AFFECTED:
                 yield f"audit.toml has the retracted decision {own[digest].label}"
+        # Only the label of a published decision is known, as in "CVE-2026-1 in curl: affected".
         for digest, label in self.decisions.current.items():
             if label.endswith(f": {Ruling.AFFECTED}") and digest not in own:
                 yield f"audit.toml lacks the published decision {label}"

@@ -98,6 +98,11 @@ def document(brand: Brand, draft: Draft, revisions: Sequence[str]) -> dict[str, 
 def _vulnerability(
     name: str, statements: Sequence[Statement], product_ids: Mapping[str, str]
 ) -> dict[str, object]:
+    """Merge the statements about one vulnerability.
+
+    CSAF wants the justification of "not affected" as a flag, and its reason as a threat of the
+    category "impact". The reason for any other verdict becomes a note.
+    """
     status: dict[str, list[str]] = {}
     flags = []
     threats = []
@@ -115,6 +120,7 @@ def _vulnerability(
         elif reason:
             details[reason] = {"category": "details", "text": reason}
     summary = markdown.escape(statements[0].summary) or "The feeds have no description."
+    # Debian gives a TEMP- ID to a vulnerability that has no CVE ID.
     system = "Debian Security Tracker" if name.startswith("TEMP-") else "OSV"
     other_id = [{"system_name": system, "text": name}]
     fields: dict[str, object] = {

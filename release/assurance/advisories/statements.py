@@ -123,8 +123,9 @@ def with_first_times(assessment: Assessment, first: Mapping[str, str]) -> Assess
 def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
     """Yield the statements, sorted by ID.
 
-    Scanners have Debian's data, so the many thousands of findings that it alone clears are left
-    out, unless an earlier release had the vulnerability.
+    Many thousands of findings are fixed or not affected according to Debian's feed alone. Scanners
+    have that feed too, so those are left out, unless the ID is in `earlier`: the vulnerabilities
+    that an earlier release had.
     """
     stated_ids = {
         finding.id
@@ -197,6 +198,11 @@ def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
 
 
 def _assessment(report: Report, now: datetime.datetime) -> Assessment:
+    """Return the list for machines, with one entry for each open ID and source package.
+
+    Several findings may share an entry, such as those of two versions of a package. The last one
+    gives the texts, and the entry names the parts of the release that any of them is in.
+    """
     entries: dict[tuple[str, str], Vulnerability] = {}
     for finding in report.findings:
         name = _listed_id(finding.id)
@@ -239,7 +245,10 @@ def _listed_id(name: str) -> str:
 
 
 def _line(text: str, limit: int) -> str:
-    """Return one printable line, which is also valid in XML."""
+    """Return one printable line, which is also valid in XML.
+
+    The zero-width `JOINERS` are not escaped, because emoji and some scripts need them.
+    """
     parts = re.split(f"([{JOINERS}])", " ".join(text.split()))
     line = "".join(part if part in JOINERS else printable(part) for part in parts)
     return line if len(line) <= limit else line[: limit - 1] + "…"

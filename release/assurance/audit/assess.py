@@ -29,7 +29,10 @@ _NOT_PRESENT = "vulnerable_code_not_present"
 _PRECEDENCE = (Ruling.AFFECTED, Ruling.ACCEPTED, Ruling.NOT_AFFECTED)
 """Decisions under different aliases may disagree. The most cautious one counts."""
 _MAX_LAG = 10
-"""Nearly every stable kernel fixes CVEs, whose records follow within a few releases."""
+"""By how many stable releases the newest fix in the kernel feed may lag behind our kernel.
+
+Nearly every stable kernel fixes CVEs, whose records follow within a few releases.
+"""
 
 
 def assess(
@@ -136,6 +139,8 @@ def _of_feeds(contents: Contents, feeds: Feeds) -> Iterator[Finding]:
 
 def _of_package(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
     for entry in feeds.entries(source.debian or contents.debian, source.name):
+        # The source package linux also gives packages other than the booted kernel. The CVEs that
+        # the kernel's team has rejected are skipped for those too.
         if source.name != LINUX or entry.id not in feeds.rejected:
             yield _by_debian(source, entry, debian.judge(entry, source.version))
 
@@ -170,6 +175,7 @@ def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> 
 
 
 def _of_kernel(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
+    """Yield the booted kernel's findings, each by its own record or else by Debian's entry."""
     records = feeds.kernel_records
     upstream = kernel.upstream_version(source.version)
     entries = {entry.id: entry for entry in feeds.entries(contents.debian, source.name)}
@@ -219,13 +225,21 @@ def _by_record(
 def _debian_prevails(
     source: Source, verdict: kernel.Verdict, of_debian: debian.Verdict, is_debian_kernel: bool
 ) -> bool:
+    """Return whether Debian's verdict counts in place of `verdict`, that of the kernel's record.
+
+    It does if both say that the vulnerability does not apply, or if Debian has a fix that we lack.
+    Against a record that says "open", it also does in two cases:
+
+    - Debian says "fixed", and either the fix is in our stable series or the record is undetermined.
+    - Debian says "not affected", and the kernel is Debian's own build, with Debian's options.
+    """
     both_clear_it = not (verdict.status.applies or of_debian.status.applies)
     if both_clear_it or of_debian.status is Status.FIXABLE:
         return True
     if verdict.status is not Status.OPEN:
         return False
     if of_debian.status is Status.FIXED:
-        # Within a series, Debian adds fixes of its own. An older one may have been lost.
+        # Within a series, Debian adds fixes of its own. One from an older series may be lost.
         fixed_in = kernel.upstream_version(of_debian.fixed_version)
         ours = kernel.upstream_version(source.version)
         return verdict.undetermined or kernel.is_same_series(fixed_in, ours)
@@ -343,16 +357,20 @@ def _uncovered_parts(contents: Contents, feeds: Feeds) -> Iterator[str]:
 
 
 def _untracked_sources(contents: Contents, feeds: Feeds) -> Iterator[str]:
+    """Report the system's packages that have entries for other Debian releases, but none for ours.
+
+    Only a feed in the format of Debian's tracker gives this gap.
+    """
     others = feeds.debian_releases - {contents.debian}
-    removed = {
+    untracked = {
         source.name
         for source in contents.sources
         if not source.debian
         and not feeds.entries(contents.debian, source.name)
         and any(feeds.entries(release, source.name) for release in others)
     }
-    if removed and any(feed.format == debian.TRACKER for feed in feeds.info):
+    if untracked and any(feed.format == debian.TRACKER for feed in feeds.info):
         yield (
             f"Debian tracks these source packages only for other releases than {contents.debian}, "
-            f"so they are not audited: {', '.join(sorted(removed))}."
+            f"so they are not audited: {', '.join(sorted(untracked))}."
         )

@@ -61,7 +61,15 @@ class _Package(NamedTuple):
 
 @dataclass(slots=True)
 class _Sbom:
-    """What an audit needs of an SBOM. No feed covers `foreign` components and `drivers`."""
+    """What an audit needs of an SBOM.
+
+    Attributes:
+        lists_static: whether the SBOM lists statically linked code.
+        debian: the number of its Debian release, or "".
+        foreign: the packages that are from neither Debian nor PyPI. No feed covers them.
+        drivers: the brand's own kernel modules. No feed covers them either.
+        images: the container images that the release carries.
+    """
 
     lists_static: bool
     debian: str = ""
@@ -145,6 +153,7 @@ class _Release:
     base: Variant
 
     def contents(self, variant: Variant, parts: Mapping[tuple[str, str], _Sbom]) -> Contents:
+        """Combine a variant's own SBOM with `parts`, the shared SBOMs by kind and part name."""
         version = self.manifest.version
         if (artifact := self._find(SYSTEM_KIND, variant)) is None:
             raise AuditError(f"{version} has no SBOM of its {variant.title}")
@@ -262,6 +271,8 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
     sbom = _Sbom(lists_static=cyclonedx.LISTS_STATIC in _properties(document.get("metadata", {})))
     components = {entry["bom-ref"]: entry for entry in document["components"]}
     dependencies = {entry["ref"]: entry["dependsOn"] for entry in document.get("dependencies", ())}
+    # The first SBOM format names neither source versions nor the distribution. The former then come
+    # from the release's package list, and the latter from the version of base-files, such as 13.8.
     has_sources = any(
         cyclonedx.SOURCE_VERSION in _properties(entry) for entry in components.values()
     )
@@ -272,6 +283,7 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
         if role == "distribution" and component["name"] == "debian":
             sbom.debian = str(int(component["version"]))
         elif role == "image" and "@" not in component["name"]:
+            # A name with a digest is only the base image of a Containerfile, and is not carried.
             sbom.images.append(str(component["name"]))
         elif role == "own":
             sbom.drivers += cyclonedx.drivers(component)
@@ -342,7 +354,11 @@ def _properties(component: Any) -> dict[str, str]:
 
 
 def _sources(sboms: Mapping[tuple[str, str], _Sbom]) -> tuple[Source, ...]:
-    """Group the packages of all parts by source package and version."""
+    """Group the packages of all parts by source package and version.
+
+    Statically linked copies of a source form a group of their own. A carried container image may be
+    of another Debian release than the system, and is skipped if it is not based on Debian.
+    """
     groups: defaultdict[tuple[Source, bool], dict[Binary, list[str]]] = defaultdict(dict)
     for (kind, part), sbom in sboms.items():
         if kind == _CARRIED and not sbom.debian:

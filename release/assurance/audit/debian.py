@@ -62,7 +62,11 @@ def is_feed_file(name: str) -> bool:
 
 
 def parse(path: Path, latest: float) -> ReducedFeed:
-    """Read a feed in either format. Raises MalformedError, OSError."""
+    """Read a feed in either format. Raises MalformedError, OSError.
+
+    The result has a group for each Debian release and source package, with a name such as
+    `13 openssl`. Dates after the Unix time `latest` are ignored.
+    """
     reducer = FeedReducer(latest)
     for member in feed_files.members(path, is_feed_file):
         stream = JsonStream(member.read)
@@ -92,7 +96,11 @@ def entries(reduced: ReducedFeed, release: str, source: str) -> list[Entry]:
 
 
 def judge(entry: Entry, version: str) -> Verdict:
-    """Return the status of a source version."""
+    """Return the status of a source version.
+
+    It is vulnerable if it is in any range. Otherwise it is fixed if it has the fix of some range,
+    and else not affected.
+    """
     ours = _version(version)
     included_fix = ""
     for introduced, fixed, last_affected in entry.ranges:
@@ -134,6 +142,7 @@ def _tracker_entry(name: str, summary: str, state: Any) -> Entry:
     fixed = fields.name(state, "fixed_version")
     urgency = fields.name(state, "urgency").rstrip("*")
     notes = []
+    # "nodsa" is the tracker's remark on why there will be no Debian Security Advisory (DSA).
     if "nodsa" in state or "nodsa_reason" in state:
         plan = _NO_ADVISORY.get(fields.name(state, "nodsa_reason"), "Debian plans no advisory")
         notes.append(": ".join(filter(None, (plan, fields.text(state, "nodsa")))))

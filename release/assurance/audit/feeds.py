@@ -42,6 +42,12 @@ Log = Callable[[str], object]
 
 @dataclass(frozen=True, slots=True)
 class _Kind:
+    """A kind of feed.
+
+    `parse` gets the feed's path, and the latest Unix time that a record can plausibly have.
+    `is_feed_file` selects the files of a directory by name, so `bool` takes them all.
+    """
+
     name: str
     title: str
     option: str
@@ -173,6 +179,7 @@ class _Getter:
                 cache.store(path, copy)
             except OSError as error:
                 self.log(f"warning: cannot cache {kind.title} in {path.parent}: {error.strerror}")
+        # A check that is dated in the future must not make the copy seem newer than now.
         return replace(copy, checked=min(copy.checked, self.now))
 
     def _of_path(self, kind: _Kind, path: Path, cached: Copy | None) -> Copy:
@@ -247,7 +254,7 @@ class _Getter:
         size = 0
         for chunk in body.chunks(url, response):
             if not size:
-                body.check_start("", chunk)
+                body.check_start("", chunk)  # Refuse an HTML page, whatever the URL ends in.
             size += len(chunk)
             if size > feed_files.MAX_SIZE:
                 raise too_large

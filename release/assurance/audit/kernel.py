@@ -29,6 +29,7 @@ _UNKNOWN = "unknown"
 _FILE = re.compile(r"(?:^|/)(?:CVE-[0-9-]+\.json|[^./][^/]*\.jsonl(?:\.(?:gz|xz|bz2))?)$")
 _CVE = re.compile(r"CVE-[0-9]{4}-[0-9]{4,19}")
 _VERSION = re.compile(r"((?:[0-9]{1,9}\.){0,3}(?:[0-9]{1,9}|\*))(?:[-~]rc([0-9]{1,3}))?")
+"""A version such as 6.12.9, 6.12.* or 6.13-rc1. The second group is the release candidate."""
 _RATINGS = ("low", "medium", "high", "critical")
 _LAST = sys.maxsize
 
@@ -217,11 +218,12 @@ def _entry(affected: Any) -> tuple[str, list[Range]] | None:
     default = fields.name(affected, "defaultStatus") or _UNKNOWN
     listed = fields.get(affected, "versions", list)
     versions = [version for version in listed if fields.name(version, "versionType") != "git"]
+    # If the default is "affected", even an entry with only commits says something about versions.
     if listed and not versions and default != _AFFECTED:
         return None
     ranges = [span for version in versions for span in _ranges(version)]
     if not all(key(first) and key(last) for first, last, _, _ in ranges):
-        return _UNKNOWN, []
+        return _UNKNOWN, []  # A version cannot be read, so the entry clears no kernel.
     return default, ranges
 
 

@@ -62,7 +62,9 @@ def findings(reduced: ReducedFeed, wheel: Source) -> Iterator[Finding]:
         by_id.setdefault(row.id, []).append(_finding(row, wheel))
     for duplicates in by_id.values():
         urgent = min(duplicates, key=lambda finding: list(Status).index(finding.status))
-        if urgent.status is Status.NOT_AFFECTED:  # A record may have a row for each series.
+        # A record may have a row for each series of versions. The rows of other series then say
+        # "not affected", and must not hide that ours says "fixed".
+        if urgent.status is Status.NOT_AFFECTED:
             urgent = next((entry for entry in duplicates if entry.status is Status.FIXED), urgent)
         aliases = tuple(sorted({name for finding in duplicates for name in finding.aliases}))
         yield replace(
@@ -85,7 +87,12 @@ def _finding(row: _AffectedPackage, wheel: Source) -> Finding:
 
 
 def _by_version(finding: Finding, row: _AffectedPackage, version: str) -> Finding:
-    """Return an open finding with the status that a record gives our version."""
+    """Take an open finding, and give it the status that a record has for our version.
+
+    A record names the affected versions by ranges, by a list, or by both. Either is enough to keep
+    the finding open. To clear it, the record must name some versions, and our version and all
+    ranges must be readable.
+    """
     ours = _parsed(version)
     readable = [part for events in row.ranges for part in _readable_parts(events)]
     verdicts = [_judge(events, ours) for events in readable] if ours else []

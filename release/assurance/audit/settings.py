@@ -213,7 +213,7 @@ def _feeds(table: Table, directory: Path) -> FeedSettings:
 
 def _decision(row: Table) -> Decision:
     if "expires" not in row:
-        row.ignore("expires")
+        row.ignore("expires")  # The hint for a misspelled key must list this one as known too.
     decision = Decision(
         id=row.string("id", _ID),
         package=row.string("package", _PACKAGE),

@@ -1,7 +1,8 @@
 """Read what a published release has passed.
 
-That is its record, if it passed a gate into the channel. Otherwise, as in alpha, it is an overview
-of the trusted results that the repository has for it.
+If it passed a gate into the channel, that is its *record*: the list of checks and result digests
+that the channel's key signed with the release. Otherwise, as in alpha, it is an overview of the
+trusted results that the repository has for it.
 """
 
 import hashlib
@@ -39,6 +40,7 @@ def in_directory(store: Store, state: State, channel: str, offer: Offer) -> Reco
     bundles = list(RESULTS.read(store, offer.version))
     if not bundles:
         return None
+    # The public keys that may sign results are files of the top-level targets metadata.
     qualifier_keys = []
     for file in state.targets.signed.targets.values():
         path = store.targets / location(file)

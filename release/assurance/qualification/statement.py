@@ -105,7 +105,9 @@ def _verdict(check: str, outcome: Outcome) -> dict[str, Json]:
 def _inputs(notes: Mapping[str, Any]) -> str:
     """Return the digest of a result's inputs, which the tools up to base 2027-01-02 left out.
 
-    Such a result is believed, unless it was made in a checkout with uncommitted changes.
+    Such a result is believed, unless it was made in a checkout with uncommitted changes. The
+    environment's `checks`, which is the checkout's commit, then ends in `-dirty`. That result gets
+    "uncommitted", which matches no digest.
     """
     is_dirty = str(notes["environment"].get("checks", "")).endswith("-dirty")
     return str(notes.get("inputs", "")) or ("uncommitted" if is_dirty else "")

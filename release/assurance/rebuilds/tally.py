@@ -81,7 +81,11 @@ def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: 
 
 
 def _count(reports: Mapping[str, list[Report]]) -> Tally:
-    """Count the decisive report of each signer."""
+    """Count one report of each signer, normally its newest.
+
+    If a signer has ever disputed the release, a success that is dated in the future is passed over.
+    It would otherwise outrank every later report. `decisive` does that, and this adds a note.
+    """
     signers: dict[str, set[str]] = {}
     different: dict[str, set[str]] = {}
     rejected = []

@@ -142,6 +142,7 @@ class _Release:
         rebuilds: the name and content of each rebuilder statement.
         tally: which trusted rebuilders have reproduced each artifact.
         audit: its test results.
+        notes: the release notes that the channel has signed for it.
     """
 
     channel: str
@@ -240,6 +241,7 @@ def verify(
     violations = violations_in_session(
         session, [channel.name for channel in channels], signers.qualifiers
     )
+    # A violation that is `accepted` is only reported, and does not fail the verification.
     broken = (
         Problem(violation.channel, f"breaks a rule: {violation}")
         for violation in violations
@@ -489,7 +491,7 @@ def _check_bundle(
             raise
         release.rebuilds.append((name, data))
         return
-    if statement.predicate_type == PREDICATE:
+    if statement.predicate_type == PREDICATE:  # It is a rebuild that the publisher has signed.
         release.rebuilds.append((name, data))
     _record_statement(release, name, statement, digests)
 
