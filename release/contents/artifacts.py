@@ -7,9 +7,10 @@ brand.toml, and each has SBOMs. The release notes are not listed; `release.workf
 A *role* is the name that artifacts.toml gives to a Pants target, such as `uki` or `metal-tree`, and
 each brand has its own target for it. The role `papers` builds the SBOMs.
 
-A brand's *first variant* is the one that is published in every image format. That is normally the
-lean flavor on x86-64. If a brand has no lean flavor, its first variant is
-metal. The role `metal-tree` then means that brand's target `tree`.
+A *variant* is a flavor on an architecture. The *default variant* is the lean flavor on x86-64,
+whose roles, kinds and file names have no prefix or suffix. A brand's *first variant* is the one
+that is published in every image format. That is normally the default variant. If a brand has no
+lean flavor, its first variant is metal. The role `metal-tree` then means its target `tree`.
 """
 
 import re
@@ -41,6 +42,7 @@ They contain the whole source tree, so they are built outside of Pants, into `di
 _CERTIFICATE = "certificate"
 """The entry of formats.toml that is not an image. Every release has it, once for all flavors."""
 _SBOM_FORMATS = {"spdx": "spdx", "cdx": "cyclonedx"}
+"""Each SBOM format's name in a file name, and its name in an artifact's kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +146,8 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         if row.kind not in omitted and row.file.partition(".")[0] not in brand.removed.parts
     ]
     specs += _format_artifacts(brand, version, addresses["formats"], chosen)
+    # Extensions and container images are built once for each architecture, whatever the flavors.
+    # The default variant stands for x86-64.
     for variant in variants.listed((flavors.LEAN,), brand.architectures):
         specs += _own_artifacts(brand, version, addresses, variant)
     if brand.directory.name == DEFAULT_BRAND:

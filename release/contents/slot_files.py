@@ -25,6 +25,7 @@ for path; do
   number=$((number + 1))
 done
 """
+"""A script that copies the slot's files in its arguments to /out/0, /out/1 and so on."""
 _EXTRACT = "fsck.erofs --extract=/out --no-preserve /in/slot && chmod -R u+rwX,a-s /out"
 
 
@@ -49,7 +50,11 @@ def extract_slot(slot: Path, directory: Path) -> None:
 
 
 def listed_node(row: Mapping[str, Any], extracted: Path, error: type[StrakeError]) -> Node:
-    """Join a row of the file list with its extracted content. Raises `error` if they differ."""
+    """Join a row of the file list with its extracted content. Raises `error` if they differ.
+
+    The *file list* is a release's files.json. It has the owners, modes and extended attributes,
+    which the files in the directory `extracted` lack.
+    """
     path = extracted / row["path"]
     kind = Kind(row["kind"])
     blob = None

@@ -25,6 +25,7 @@ MAX_BYTES = 1 << 20
 
 _COLOUR = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]")
 _FENCE = re.compile(r"\s*(`{3,}(?!.*`)|~{3,})(.*)")
+"""A fence of a code block, and the rest of its line. With a later backtick, it is a code span."""
 _CODE_SPAN = re.compile(r"`[^`]*`")
 _VERSION = re.compile(rf"{DIRECTORY}/(\d+\.\d+\.\d+)(?!\d)")
 
@@ -114,7 +115,8 @@ def new_text(
     for files in released:
         notes += _follow(current, files)
     for files in later:
-        _follow(current, files)
+        _follow(current, files)  # This corrects `notes` in place. Later notes are not wanted.
+    # The notes without a version in their names come first.
     texts = [
         note.text
         for note in notes
@@ -122,6 +124,7 @@ def new_text(
         # A hotfix may have had the note before the main branch was cut.
         if note.text != known.get(note.path) and not _version_of(note.path)
     ]
+    # A note with a version in its name is chosen by that version, whenever it was written.
     latest_texts = {path: text for files in (*released, *later) for path, text in files.items()}
     for path, text in sorted(latest_texts.items()):
         is_reverted = path in reverted and path not in current

@@ -17,6 +17,7 @@ from tools.brand.image_files import BASE_HOME
 
 _BASE_NAME = re.compile(r"\bStrake\b")
 _BEFORE_TITLES_ARE_COLLECTED = 100
+"""The priority of an event handler. Lower numbers run first, and Sphinx's default is 500."""
 
 
 def setup(app: Any) -> None:
@@ -24,7 +25,7 @@ def setup(app: Any) -> None:
     sections: dict[str, list[dict[str, str]]] = {}
 
     def collect(_: Any, document: Any, name: str) -> None:
-        if f"/{GROUP_PREFIX}" not in name:
+        if f"/{GROUP_PREFIX}" not in name:  # A group's page repeats a section of its index.
             sections[name] = list(_sections(document, name))
 
     def write_index(_: Any, error: Exception | None) -> None:

@@ -19,8 +19,10 @@ GROUP_PREFIX = "group-"
 """Begins the name of a page that the site makes from a section of an index, for its sidebar."""
 
 _FENCE = re.compile(r"^( *)(`{3,})([^`\n]*)\n(.*?)^\1\2 *$", re.MULTILINE | re.DOTALL)
+"""A fenced code block: its indentation, its fence, the words after the fence, and its body."""
 _CODE_SPAN = re.compile(r"`[^`]+`")
 _LINK = re.compile(r"\]\(([^)\s]+)(?: \"[^\"]*\")?\)")
+"""The end of a link, `](TARGET)` or `](TARGET "title")`. The group is the target."""
 _HEADING = re.compile(r"^#{1,6} +(.+)$", re.MULTILINE)
 
 

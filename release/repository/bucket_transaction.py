@@ -104,7 +104,7 @@ class BucketTransaction(Transaction):
         """
         key = (self._metadata / TIMESTAMP).key
         expected = self._base.revision if self._base else None
-        if self._base:
+        if self._base:  # Leave a receipt for the previous publisher; see `_was_replaced`.
             self._bucket.put(self._receipt(self._base.data), _digest(self._base.data))
         if roots and self._bucket.get(key) != self._base:
             raise self._conflict()  # A root cannot be taken back, so look first.
@@ -163,7 +163,11 @@ class BucketTransaction(Transaction):
         return unreferenced.decode(found.data if found else None).keys()
 
     def _reserve(self, locations: Collection[str]) -> None:
-        """Keep the garbage collector away from targets that we are about to use."""
+        """Keep the garbage collector away from targets that we are about to use.
+
+        In a new repository, this also writes the marker `CREATING`. So every write calls it first,
+        even one that uses no target.
+        """
         if self._base is None and not self._is_marked:
             self._bucket.put((self._metadata / CREATING).key, b"")
             self._is_marked = True

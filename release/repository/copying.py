@@ -52,9 +52,11 @@ PACKAGE_ARCHIVE = ".packages/"
 TIMESTAMP_PATH = f"metadata/{TIMESTAMP}"
 
 _STAGE = ".incoming-"
+"""Begins the name of the destination's folder in which one transfer stages its files."""
 _IMMUTABLE = ("targets/", PACKAGE_ARCHIVE)
 _TAKE_BACK_TIMEOUT_S = 45
 _LARGE = 1 << 20
+"""A file in sources/ that has more bytes than this counts as immutable."""
 _DISPOSABLE = re.compile(
     r"targets/.+/[0-9a-f]{64}\.[^/]+"
     r"|metadata/\d+\.[^/]+\.json"
@@ -122,6 +124,7 @@ def copy_repository(
     # In a restore, it is never an error, because the caller repairs such files afterwards.
     dispensable = live if merge else present
     wanted = files_to_copy(source, state, dispensable)
+    # In a copy for machines, half-sent targets count as absent, and are removed before sending.
     incomplete = [] if whole or merge else _remains(source, wanted, present)
     present = {name: size for name, size in present.items() if name not in incomplete}
     if not whole:
@@ -301,6 +304,7 @@ def require_successor(
     elif COPY not in present and any(
         name.startswith(("targets/", "metadata/")) for name in present
     ):
+        # With the marker `COPY`, these files would only be those of an unfinished first transfer.
         problem = "has a repository without its timestamp"
     if problem:
         raise _refusal(source, destination, problem)
@@ -484,7 +488,11 @@ def _member(name: str, size: int) -> tarfile.TarInfo:
 def _commit_script(
     stage: str, old_timestamp: bytes, staged: Sequence[str], obsolete: Sequence[str]
 ) -> bytes:
-    """Return the script for steps 2 to 4. It fails unless the destination has `old_timestamp`."""
+    """Return the script for steps 2 to 4. It fails unless the destination has `old_timestamp`.
+
+    Machines see a new root or timestamp at once. So those are moved into place last, after all
+    other files have been synced.
+    """
     expected = hashlib.sha256(old_timestamp).hexdigest()
     # Sorting by length puts 9.root.json before 10.root.json.
     roots = sorted((name for name in staged if is_root(name.rpartition("/")[2])), key=len)

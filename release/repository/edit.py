@@ -258,7 +258,7 @@ class Edit:
         Raises:
             KeysError: the keys are not available.
         """
-        self.keys.signers(channel)
+        self.keys.signers(channel)  # This raises before anything is changed.
         self.set_releases(channel, self.releases(channel))
         for name in self.state.channel_roles(channel):
             self.set(name, self.state.roles[name].signed)
@@ -273,6 +273,7 @@ class Edit:
         """
         self._renew_aging_roles()
         self.state.snapshot.signed.unrecognized_fields |= self._snapshot_fields
+        # The ceremony has signed targets, and `_adopt_targets` has already written it.
         for role in sorted(self._changed - {"targets"}):
             self._finish(role, self.state.roles[role], role.partition("-")[0])
         signed = [*sorted(self._changed)]
@@ -280,6 +281,7 @@ class Edit:
             self._finish_snapshot()
             signed.append("snapshot")
         self._finish_timestamp()
+        # The roots that the repository does not have yet. Root N is at index N - 1.
         roots = {
             f"{root.signed.version}.root.json": encode(root)
             for root in self.keys.complete_roots()[published_roots(self._store) :]

@@ -219,7 +219,7 @@ def _release_claims(
     In a bucket, an entry is changed only if it still has our claim. Another collector may have
     taken it over.
     """
-    claim = Entry(now.replace(microsecond=0), is_claimed=True)
+    claim = Entry(now.replace(microsecond=0), is_claimed=True)  # The record has whole seconds.
     gone = frozenset(removed)
 
     def change(data: bytes | None) -> bytes:

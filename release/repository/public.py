@@ -115,7 +115,11 @@ def _check_range(client: Client, base: str, relative: str, size: int) -> None:
 
 
 def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:
-    """Wait until the URL serves the current timestamp, and warn if caches may keep it for long."""
+    """Wait until the URL serves the current timestamp, and warn if caches may keep it for long.
+
+    An older timestamp is tolerated for `WAIT_S`. A network error or a 5xx status is tolerated only
+    in the first two attempts, and any other error status not at all.
+    """
     address = f"{base}/metadata/{TIMESTAMP}"
     waited_s = 0.0
     failures = 0

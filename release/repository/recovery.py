@@ -241,7 +241,7 @@ def move_past_lost_state(
     """
     store = repository.store
     _require_new_online_keys(repository)
-    _set_retention(repository, None, log)
+    _set_retention(repository, None, log)  # Keep all images: the setting may be outdated too.
     with store.transaction() as transaction:
         edit = Edit(store, repository.keys, transaction, now)
         _skip_lost_changes(repository, edit, now)

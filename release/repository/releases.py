@@ -165,7 +165,7 @@ def check_promotion(
         offer = _promotable(edit, version, source, destination)
         for role in (destination, "snapshot", "timestamp"):
             repository.keys.signers(role)  # This raises if keys for the role are missing.
-        transaction.undo()
+        transaction.undo()  # Starting an edit may have written new targets metadata and its keys.
     return edit.state, offer
 
 
@@ -226,6 +226,7 @@ def promote(
             verified_file(repository.store, source, version, blob, progress)
             in_source = location(file_target(source, version, blob))
             transaction.link(in_source, location(file_target(destination, version, blob)))
+        # `blobs` has the reused deltas too, but these entries add their custom fields.
         reused = [
             delta_target(destination, version, old, root_hash, content_of(file), variant)
             for old, variant, root_hash, file in source_deltas.values()

@@ -23,6 +23,7 @@ from services.lib.release.version import Version
 from services.lib.trust.layout import Channel, Offer, parse_delta, release_role
 
 _DOCUMENTS = (".json", ".json.xz", ".md", ".txt", ".config", ".pem", ".sh", ".ipxe")
+"""The suffixes of the files that a pruned release keeps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +57,7 @@ def lacks_images(state: State, name: str) -> bool:
 def plan(state: State, decided: PublishedState) -> list[Pruning]:
     """Return the files that the pruned releases still have, the oldest of each channel first."""
     channels = {name: channel.listing for name, channel in decided.channels.items()}
+    # The releases that keep their images in at least one channel.
     whole = {
         offer.version
         for channel in decided.channels.values()

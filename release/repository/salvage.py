@@ -32,6 +32,7 @@ class SalvagedStore(Store):
 
     def load(self, roots: Sequence[Root]) -> State | None:
         """Return the verified metadata, if any. Raises DamagedError if no copy can complete it."""
+        # Each failure names one file. Try the next copy's content for it, and load again.
         untried: dict[str, Iterator[bytes]] = {}
         while True:
             try:

@@ -77,7 +77,10 @@ class StatementFolder:
         return [name for name in names if not (index.parent / name).is_file()]
 
     def unavailable(self, version: Version, fetch: Fetch, fetched: Collection[str]) -> list[str]:
-        """Like `vanished`, for a client. An index that lists nothing is itself named."""
+        """Return the names that the index lists, but that a client has not `fetched`.
+
+        An index that lists nothing is damaged, and its own name is then returned.
+        """
         index = fetch(self.path(version, INDEX), MAX_STATEMENT_SIZE)
         if index is None:
             return []

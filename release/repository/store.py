@@ -345,6 +345,7 @@ class Store:
             time.sleep(_LOCK_POLL_S)
 
     def _lock(self) -> IO[bytes]:
+        """Open the lock file, and create it if needed. This does not take the lock."""
         path = self.directory / _LOCK
         new = not path.exists()
         try:
@@ -474,6 +475,7 @@ class DirectoryTransaction(Transaction):
         """Create the folder of a file that is about to be written. Note it for sync and undo."""
         with self._mutex:
             self._store.make_directory(path.parent)
+            # The folder itself may be new, and its entry in its parent must then be synced too.
             self._folders |= {path.parent, path.parent.parent}
             self.written.add(path)
         return path

@@ -29,7 +29,10 @@ from services.lib.trust.layout import (
 )
 
 DECISIONS = "decisions"
-"""The field of a list of vulnerabilities with the revision of the decisions behind it."""
+"""The field of a list of vulnerabilities with the revision of the decisions behind it.
+
+The *decisions* are the vendor's judgements about vulnerabilities, which each channel publishes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +123,8 @@ def carry_over(
 ) -> None:
     """Copy the files about a release from the first channel to the second, for a promotion.
 
-    Advisories stay behind if they rest on older decisions than the second channel's.
+    Advisories stay behind if they rest on older decisions than the second channel's. So do the
+    lists of vulnerabilities, and only the supplement `SOURCES` is copied.
     """
     source, destination = channels
     lists = listed(edit.state, source, VULNERABILITIES).values()

@@ -1,8 +1,9 @@
 """Read what a withdrawn release consists of, since machines may still run it.
 
-No role delegates to the release's role any more, but the snapshot still has its hash. That role
+No role delegates to the release's role any more, but the snapshot still has its version. That role
 lists the signature of the manifest, and the manifest has the digests of the SBOMs. The snapshot's
-key is online, so the role must also have the channel's signature, or the manifest a trusted one.
+entry does not prove who wrote the role. So either the role must be signed with the channel's
+current keys, or the manifest's signature must be that of a trusted signer.
 """
 
 import hashlib

@@ -35,6 +35,7 @@ def check_deltas(
     Args:
         directory: the repository directory if it is local. If None, files are downloaded to
             `scratch`.
+        absent: the releases that an export, a partial copy of a repository, has left out.
         only: the deltas to apply, if an export has left out the others.
     """
     offers = session.channel(channel)

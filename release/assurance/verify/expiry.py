@@ -33,8 +33,10 @@ class RoleExpiry:
 def notice(role: str, lifetime: datetime.timedelta) -> datetime.timedelta:
     """Return the remaining time below which a role's renewal is overdue.
 
-    A daily refresh leaves a timestamp at least half of its two days. It renews the snapshot and the
-    channels when a third of their lifetime is left. People renew root and targets.
+    With a daily refresh, a timestamp always has at least half of its two days left, so it is
+    overdue at a third. A refresh renews the snapshot and the channels when a third of their
+    lifetime is left, so they are overdue at a sixth. People renew root and targets with offline
+    keys, and are told a third of the lifetime ahead, but at most `_OFFLINE_NOTICE`.
     """
     if role == "timestamp":
         return lifetime / 3
@@ -56,6 +58,7 @@ def expiries(session: Session, lifetime_days: Callable[[str], int]) -> Iterator[
         dates[name] = min(each.expires for each in (role, release) if each)
     for name, expires in dates.items():
         lifetime = datetime.timedelta(days=lifetime_days(name))
+        # Only the timestamp records when it was signed, so only its actual lifetime is known.
         if name == "timestamp" and (signed := session.freshness.signed):
             lifetime = expires - signed
         yield RoleExpiry(name, expires, notice(name, lifetime))

@@ -89,8 +89,9 @@ def _check_root(session: Session, read: Fetch, version: int) -> Iterator[Problem
 def _may_be_unpublished(session: Session, version: int) -> bool:
     """Return whether a root that the client has pinned may still be unpublished.
 
-    This is allowed if no later root is published, and the last published root has the same
-    timestamp, snapshot and targets keys as the trusted root.
+    A client can be given a renewed root before the repository publishes it. This is allowed if no
+    later root is published, and the last published root has the same timestamp, snapshot and
+    targets keys as the trusted root.
     """
     later = range(version + 1, session.root.version + 1)
     if any(session.unsigned(_root(other), LIMITS.root_max_length) is not None for other in later):

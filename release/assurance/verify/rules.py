@@ -22,14 +22,18 @@ from services.lib.trust.layout import VULNERABILITIES, custom_fields, previous_c
 def violations_in_session(
     session: Session, names: Sequence[str], signers: Verifier
 ) -> list[Violation]:
-    """Judge some channels as a client sees them. Raises TrustError."""
-    now = session.freshness.signed or session.timestamp.expires
-    state = read_published(session, now, names)
+    """Judge some channels as a client sees them. Raises TrustError.
+
+    The state is judged as of the time at which the timestamp was signed, or else as of its expiry.
+    `signers` verifies the signatures of the releases' test results.
+    """
+    as_of = session.freshness.signed or session.timestamp.expires
+    state = read_published(session, as_of, names)
     previous = {previous_channel(name) for name in names}.intersection(session.channel_names())
     # The previous channels only show how many days a release has spent there. The caller has not
     # asked about them, so it is no error if they cannot be read.
     with suppress(TrustError):
-        others = read_published(session, now, sorted(previous.difference(names)))
+        others = read_published(session, as_of, sorted(previous.difference(names)))
         state = replace(state, channels={**state.channels, **others.channels})
 
     def results(offer: Offer) -> ReleaseFacts:

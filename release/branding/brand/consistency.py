@@ -86,6 +86,7 @@ def _check_containers(brand: Brand) -> list[str]:
         for file_name in (CONTAINERFILE, "Dockerfile")
         for path in brand.directory.glob(f"{_IMAGES}/*/{file_name}")
     }
+    # An image with a `target` is built by that Pants target, and needs no directory.
     for name in sorted({image.name for image in brand.images if not image.target} - present):
         problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
     for name in sorted(present - {image.name for image in brand.images}):
@@ -96,7 +97,10 @@ def _check_containers(brand: Brand) -> list[str]:
 
 
 def _check_architectures(brand: Brand) -> list[str]:
-    """Report what is built only for x86-64, and would be missing from another architecture."""
+    """Report what is built only for x86-64, and would be missing from another architecture.
+
+    `brand.architectures` has only the architectures besides x86-64.
+    """
     only_x86 = [CONTAINERFILE] if (brand.directory / CONTAINERFILE).exists() else []
     only_x86 += [f"the container image {image.name}" for image in brand.images]
     return [

@@ -23,7 +23,8 @@ def packages(brand: Brand, base: Lock, catalogue: Catalogue) -> set[str]:
     module_paths: set[str] = set()
     for pattern in brand.drivers:
         matching = modules.requested(compressed, pattern)
-        # With two architectures, a driver may be for only one of them.
+        # A missing driver is an error only if the brand has no architecture besides x86-64. With
+        # two architectures, a driver may be for only one of them.
         if not matching and not brand.architectures and catalogue.architecture == NATIVE:
             raise ReleaseError(
                 f"drivers: Debian's kernel has no module {pattern}",
@@ -33,6 +34,7 @@ def packages(brand: Brand, base: Lock, catalogue: Catalogue) -> set[str]:
     needs = modules.with_dependencies(
         module_paths, compressed, lambda path: modules.read_needs(lzma.decompress(compressed[path]))
     )
+    # The Contents index of the first suite tells which package has each firmware file.
     access = (catalogue.mirror, catalogue.transport, catalogue.store)
     contents = archive.fetch_contents(catalogue.indices[0], _COMPONENT, *access)
     firmware = {name for need in needs.values() for name in need.firmware}

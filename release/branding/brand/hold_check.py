@@ -1,7 +1,8 @@
 """Check the package locks against a brand's holds.
 
 A *hold*, in holds.toml, keeps a Debian package at one version. A *product* is a brand in its own
-git repository, and its *base* is the commit of Strake that it is built from.
+git repository, and its *base* is the commit of Strake that it is built from. The command
+`cut` builds and publishes a release, and `bump` updates the locked packages.
 
 Every command that writes or releases a lock checks it here, by these rules:
 
@@ -72,6 +73,7 @@ class HoldCheck:
         brands = self._brands(root)
         for brand in brands:
             if current := _in_force(brand):
+                # A brand's own locks come first, so that they win over those of other brands.
                 versions = _versions(root, [brand, *brands])
                 for hold in current:
                     self._require(hold, versions, "the lock")

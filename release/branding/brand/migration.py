@@ -92,6 +92,8 @@ def _own_settings(call: ast.Call) -> tuple[dict[str, str], tuple[str, ...]]:
             f"BUILD, line {call.lineno}: the arguments of {_MACRO}() are computed",
             "write out the values of images and debs, and lock the brand again",
         ) from None
+    # Only an image with a colon, such as ./app:agent, is a target's address. Every brand has the
+    # package set IMAGE_PACKAGES, so that is not a setting.
     addresses = (str(image) for image in values.get("images", ()) if ":" in str(image))
     package_sets = tuple(name for name in values.get("debs", ()) if name != IMAGE_PACKAGES)
     return {address.rpartition(":")[2]: address for address in addresses}, package_sets

@@ -141,6 +141,7 @@ def require_current_format(root: Path, brand: Brand) -> None:
     migration.require_complete_settings(brand)
     lock = load_brand_lock(brand) if brand.packages else _EMPTY_LOCK
     command = f"./strake brand lock {brand.directory.name}"
+    # `wanted` has the digests of the settings. A lock in the earlier format has none under TOOLS.
     if lock.wanted and TOOLS not in lock.wanted:
         raise BrandError(
             f"{brand.name} was locked by an earlier version of Strake",
@@ -148,7 +149,7 @@ def require_current_format(root: Path, brand: Brand) -> None:
             command=f"{command} --keep-versions",
         )
     for own in (lock, module_lock.load(brand)):
-        if not own.suites:
+        if not own.suites:  # The brand has no such lock.
             continue
         suite = locks.load(commands.lock_path(root)).suites[0].name
         if not own.is_of(suite):

@@ -77,6 +77,7 @@ def resolve_packages(
     shared = [package for package in resolved.lock.packages if package.name in metal]
     if any(package.sha256 != metal[package.name].sha256 for package in shared):
         as_in_metal = {package.name: metal[package.name] for package in shared}
+        # `own` comes last, so that the brand's .deb files win over the metal flavor's packages.
         resolved = solver.solve(own, kept | as_in_metal | own, firmware_packages)
     return resolved
 
@@ -252,7 +253,10 @@ class _Solver:
         return packages
 
     def _entry(self, candidate: resolve.Candidate) -> LockedPackage:
-        """Return a lock entry. One from a brand's archive gets its URL, and a made-up pool path."""
+        """Return a lock entry. One from a brand's archive gets its URL, and a made-up pool path.
+
+        That path starts with `VENDOR`, which tells such a package from one of Debian's.
+        """
         if candidate.archive != VENDOR:
             return candidate.locked(())
         (archive,) = (apt for apt in self._brand.archives if apt.name == candidate.suite)

@@ -130,7 +130,10 @@ class Trial:
 
     @property
     def replaced(self) -> set[str]:
-        """The paths of the overlay's files. They overwrite whatever the scripts have put there."""
+        """The paths of the overlay's files. They overwrite whatever the scripts have put there.
+
+        This is unrelated to `InstallLock.replaced`, which names packages.
+        """
         return {node.path for node in self._overlay() if node.blob}
 
     def _overlay(self) -> list[Node]:
@@ -158,7 +161,11 @@ class Trial:
         return installed.load(result).without(self.brand.first_boot)
 
     def _spec(self, work: Path, ids: InstallLock, *, vary: bool) -> StepSpec:
-        """Write the inputs that Pants would give the step, except the .deb files."""
+        """Write the inputs of the installation step below `work`, and return the step's spec.
+
+        The step is `tools.install.step`, which Pants runs in a real build. It gets the same inputs
+        here. The caller adds the links to the brand's own .deb files.
+        """
         base = locks.load(commands.lock_path(self.root, self.architecture))
         own = self.resolved[self.architecture]
         # For each package set that the step reads, the lock that has it. The tools must be first.

@@ -26,6 +26,7 @@ _CPIO = b"070701"
 _CPIO_HEADER = 110
 _CPIO_FILE_SIZE = slice(54, 62)
 _CPIO_NAME_LENGTH = slice(94, 102)
+"""The length of a cpio header, and the positions of two of its fields, which are hexadecimal."""
 _UNSUPPORTED: Mapping[bytes, str] = {
     b"\x04\x22\x4d\x18": "LZ4",
     b"\x1f\x9d": "compress",
@@ -158,6 +159,7 @@ class Unpacker:
                     if self._remaining > 0:
                         yield from self._member(location, archive, info)
         except zipfile.BadZipFile:
+            # Without the magic number at its start, the data may only have resembled an archive.
             if complete and data.startswith(_ZIP):
                 self._skip(location, "corrupt zip archive")
 

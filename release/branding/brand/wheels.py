@@ -91,7 +91,10 @@ def update(
 
 @dataclass(frozen=True, slots=True)
 class _Pip:
-    """pip in the virtual environment `work`, for one architecture of an image."""
+    """pip in the virtual environment `work`, for one architecture of an image.
+
+    `python` is the version of the image's Python, without Debian's revision, such as 3.13.5.
+    """
 
     work: Path
     brand_directory: Path
@@ -151,7 +154,7 @@ def _as_debs(target: Path, architecture: str) -> dict[str, bytes]:
         version = distribution.version
         control = {
             "Package": name,
-            "Version": version.replace("!", ":"),
+            "Version": version.replace("!", ":"),  # Python's epoch 1!2.0 is Debian's 1:2.0.
             "Architecture": architecture,
             "Maintainer": "unknown",
             "Depends": "python3",

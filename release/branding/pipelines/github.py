@@ -48,6 +48,11 @@ for optional in "${!OPTIONAL_@}"; do
   fi
   unset "$optional"
 done"""
+"""Shell code that exports each OPTIONAL_NAME as NAME, unless it is empty.
+
+`_environment` passes the settings in `job.optional` with that prefix. A proxy's variable is also
+exported in lower case.
+"""
 
 
 def pattern(brand: str) -> str:

@@ -32,6 +32,10 @@ if [ -n "${PUSH_TOKEN:-}" ]; then
   export "GIT_CONFIG_KEY_$count=remote.origin.pushurl" "GIT_CONFIG_VALUE_$count=$url"
   export GIT_CONFIG_COUNT=$((count + 1))
 fi"""
+"""Shell code that puts the token into origin's push URL, through git's configuration variables.
+
+PUSH_TOKEN itself is not needed after that, so every job unsets it.
+"""
 _HOSTED_IMAGE = "python:3.15-trixie"
 _CACHE = "dist/ci-cache"
 """GitLab caches only what is in the checkout."""

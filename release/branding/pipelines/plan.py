@@ -174,8 +174,10 @@ def make_plan(settings: Settings, keys: BrandKeys) -> tuple[Pipeline, ...]:
             "pass a bucket as --repository, or the label of your own runner as --runner",
         )
     maker = _Jobs(settings, keys)
+    # Nothing is promoted to the first channel, alpha. A *gated* channel requires checks.
     channels = keys.keyring.channels
     gated = [channel for channel in channels if keys.keyring.gates(channel)]
+    # The channel of a pipeline's first job is the default in GitHub's form.
     stable_first = recommended_first(channels)
     version = inputs.VERSION.required()
     pipelines = (
@@ -215,7 +217,10 @@ def jobs_of(pipelines: Sequence[Pipeline]) -> list[Job]:
 
 @dataclass(frozen=True, slots=True)
 class _Jobs:
-    """Makes the jobs. Each public method returns the job of the pipeline with its name."""
+    """Makes the jobs. Each public method returns the job of the pipeline with its name.
+
+    In the shell lines, `"$@"` is the options that `scripts.options` has made of the user's inputs.
+    """
 
     settings: Settings
     keys: BrandKeys
@@ -313,8 +318,7 @@ class _Jobs:
     def rules(self, channel: str) -> Job:
         """Return the job that changes a channel's rules.
 
-        `"$@"` has the options from the user's inputs. The shell's `${@:-DEFAULT}` gives `--publish`
-        if there are none.
+        The shell's `${@:-DEFAULT}` gives `--publish` if the user's inputs make no options.
         """
         return self._approved(
             "rules", channel, _RULES, f'./strake rules {channel} "${{@:---publish}}"'

@@ -95,7 +95,9 @@ class BaseCache:
 def _import_stream(files: Iterable[Member]) -> Iterator[bytes]:
     """Yield a git-fast-import(1) stream for one commit.
 
-    Products pin the resulting commit ID, so no byte of this stream may ever change.
+    Products pin the resulting commit ID, so no byte of this stream may ever change. That is
+    why the committer, the date (1980-01-01) and the message are fixed. `get-mark` at the end makes
+    git print the commit's ID.
     """
     yield b"commit refs/packaged\nmark :1\ncommitter Base <> 315532800 +0000\n"
     yield _data(b"Take another release of the base\n")

@@ -98,3 +98,8 @@ if [ ! -x "$tree/strake" ]; then
 fi
 STRAKE_PRODUCT=$here exec "$tree/strake" "$@"
 """
+"""The product's `./strake`.
+
+It fetches the base into a directory that is named after its process ID, and then renames that. If
+another launcher has finished first, the rename fails, and the other's checkout is used.
+"""

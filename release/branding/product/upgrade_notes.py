@@ -19,8 +19,9 @@ def between(bases: WorkTree, old: str, new: str) -> Iterator[str]:
         GitError: a commit is not in the repository.
     """
     known = _sections(bases, old)
-    # Bases up to 2027-01-04 have a page for each date instead, such as upgrade-2027-01-04.md. The
-    # sections up to the newest such page that differs between the two commits are left out.
+    # Bases up to 2027-01-04 have a page for each date instead, such as upgrade-2027-01-04.md, and
+    # no changelog. If `old` is such a base, its pages are among the differing paths, because `new`
+    # lacks them. The product knows the sections up to the newest page's date, so they are left out.
     changed_paths = " ".join(bases.differing_paths(old, new))
     last_page_date = max(
         re.findall(r"docs/migrate/upgrade-([\d-]+)\.md", changed_paths), default=""

@@ -35,7 +35,8 @@ class File:
 
     Attributes:
         base: the patch base, in the form of `Run.base`. `old` holds its contents.
-        replaced: the contents of the corresponding file in the old slot.
+        replaced: the contents of the corresponding file in the old slot. They are the same as
+            `old`, except in a file that `prepare` returns.
     """
 
     path: str

@@ -73,7 +73,11 @@ class Part:
     def _steps(
         self, seek: int, add: int, new: bytes, literals: range, code: Sequence[range]
     ) -> None:
-        """Emit the steps for a copy followed by literals, one step per range of code or data."""
+        """Emit the steps for a copy followed by literals, one step per range of code or data.
+
+        Only the first step has the copy. Machine code is split into its addresses and the other
+        bytes, which go into separate streams.
+        """
         if add and not literals:
             self._control(seek, add, 0)
         for start, end, is_code in _split_code_and_data(literals, code):
@@ -97,6 +101,9 @@ class Part:
 
         A correction is a number that is added to a field of four bytes. If that sum overflows, the
         carry goes into the next four bytes, so those need a correction too.
+
+        The stream `changes` gets each correction plus `BIAS`, and `gaps` gets its distance from the
+        previous field. A distance over `MAX_GAP` is bridged with corrections of zero.
         """
         size = len(new)
         end = 0

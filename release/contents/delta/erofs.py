@@ -78,6 +78,7 @@ def _cluster_at(start: int, data: bytes, lz4: Lz4, options: ClusterOptions) -> F
             consumed = less_consumed
             compressed = shorter
             capacity = stored_length - BLOCK
+    # EROFS aligns compressed data with the end of its blocks, so the zeros go in front.
     padded = compressed.rjust(_in_blocks(len(compressed)), b"\0")
     return FileCluster(start, start + consumed, input_end, capacity, padded)
 

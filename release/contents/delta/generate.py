@@ -64,8 +64,8 @@ def generate_delta(
     prepared, sources = changes.prepare(all_files, old.root, target.parent)
     changed = (prepared.get(file.path, file) for file in all_files if file.old != file.new)
     files, rest = slot_parts.parts(*slots, changed, lz4, clusters)
-    kernel = _uki_part(old.uki.read_bytes(), uki, lz4)
-    parts = {"uki": kernel, "sources": sources, "files": files, "rest": rest}
+    uki_part = _uki_part(old.uki.read_bytes(), uki, lz4)
+    parts = {"uki": uki_part, "sources": sources, "files": files, "rest": rest}
     header = {
         "old": {"root_hash": old_verity.root_hash},
         "new": {

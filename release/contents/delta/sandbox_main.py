@@ -38,6 +38,8 @@ def main(mode: str) -> str | None:
         return None
     delta_path = _WORK / "difference"
     if mode == "make":
+        # An agent with too little memory for a delta is better off downloading the changed blocks,
+        # unless the slot is too large for that as well.
         if _throttles_agent(old.root) and (_IN / "new.slot").stat().st_size <= _SMALL_SLOT:
             return None
         new = _release("new")
@@ -46,6 +48,7 @@ def main(mode: str) -> str | None:
             return None
         generate_delta(old, new, delta_path, lz4)
     else:
+        # Verifying reads only the new slot and UKI, so `_WORK` stands in for the extracted files.
         verify_delta(delta_path, old, ReleaseFiles(_IN / "new.slot", _WORK, _IN / "new.uki"), lz4)
     return read_header(delta_path).old_root_hash
 

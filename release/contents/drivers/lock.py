@@ -105,6 +105,7 @@ def resolve(
             f"edit the [[{module_settings.TABLE}]] tables of {brand.directory / 'brand.toml'}",
         ) from error
     shipped = module_settings.debian_packages(brand.kernel_modules)
+    # The lock has the packages that brand.toml names, and their dependencies that the base lacks.
     packages = tuple(
         replace(package, sets=(_TOOLS, _SHIPPED) if package.name in shipped else (_TOOLS,))
         for package in resolved.packages

@@ -20,6 +20,7 @@ def unsigned(root: Path, brand: Brand, build: Build) -> dict[str, bytes]:
     """
     if not brand.kernel_modules:
         return {}
+    # This build output is not published, so it has no name and no kind.
     facts = ArtifactSpec(
         f"{BRANDS / brand.directory.name}:{module_bundle.INPUT}", module_bundle.FACTS, "", ""
     )

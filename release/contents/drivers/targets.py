@@ -16,7 +16,8 @@ _PLACEHOLDER = ".gitkeep"
 def update_extensions(brand: Brand) -> None:
     """Give each extension that only a `[[kernel_module]]` table names an empty overlay.
 
-    Remove such an overlay when brand.toml no longer names its extension.
+    Remove such an overlay when brand.toml no longer names its extension. `brand.extensions`
+    includes the extensions of those tables.
     """
     for name in module_settings.extensions(brand.kernel_modules):
         overlay = brand.directory / "extensions" / name / "overlay"
@@ -63,6 +64,7 @@ def _outside_of_git(brand_dir: Path, driver: Path) -> Iterator[str]:
         return  # The brand is in no commit, or a symlink leads out of its directory.
     paths = sorted([brand_dir / driver, *(brand_dir / driver).rglob("*")])
     folders = [path for path in paths if path.is_dir() and not path.is_symlink()]
+    # git lists a directory, in place of its files, only if it is a repository of its own.
     if nested := [path.relative_to(brand_dir) for path in folders if path in in_git]:
         yield (
             f"{nested[0]} is a git repository of its own, so a release would lack its sources: "

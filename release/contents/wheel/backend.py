@@ -57,6 +57,8 @@ def _supports_compiled() -> bool:
 
 def _compiled(root: Path) -> Wheel:
     """Build the compiled wheel with `strake package` and locked compilers. Raises ProgramError."""
+    # By default, `package` compiles for the released versions. Any other interpreter must be named,
+    # including a free-threaded one, whose ABI flags make it 3.15t.
     released = sysconfig.get_python_version() + sys.abiflags in _RELEASED_PYTHONS
     argv = ["package"] if released else ["package", "--python", sys.executable]
     with tempfile.TemporaryDirectory() as output:

@@ -16,6 +16,7 @@ GENERATED_FROM = "services/**/*.proto"
 """The glob of the protobuf files that modules are generated from."""
 
 _NAMED = re.compile(rf"(?:{'|'.join(TOP)})\.\w")
+"""The start of a string that may name a first-party module, such as `services.etcd`."""
 _TESTS = re.compile(r"(.*_test|test.*|conftest)\.py")
 
 

@@ -59,6 +59,7 @@ def renamed(source: str, is_module: Callable[[str], bool], where: str) -> str:
         name = match[0]
         if "." not in name:  # A top-level package, before an f-string field.
             return installed_name(name)
+        # The name may end in a class or a function, so only its first two parts must be a module.
         subpackage = ".".join(name.split(".")[:2])
         return installed_name(name) if is_module(subpackage) else name
 

@@ -77,6 +77,7 @@ def _new_fixes(old: ReleaseContents, new: ReleaseContents) -> dict[str, set[str]
     """Map each vulnerability that is fixed in `new` but not in `old` to its source packages."""
     found: dict[str, set[str]] = {}
     for name, package in new.packages.items():
+        # A package that `old` lacks is compared with itself, and so has no fixes.
         for fix in fixed_cves(old.packages.get(name, package), package):
             found.setdefault(fix, set()).add(str(package["source"]))
     return found
@@ -111,7 +112,7 @@ def _elf(before: ReleaseContents, after: ReleaseContents) -> Iterator[Change]:
             yield Change(path, old_hardening, new_hardening)
         removed = sorted(set(was.get("needed", ())) - set(now.get("needed", ())))
         added = sorted(set(now.get("needed", ())) - set(was.get("needed", ())))
-        if removed or added:
+        if removed or added:  # An empty side is "-", or the file would count as added or removed.
             yield Change(f"{path} needs", ", ".join(removed) or "-", ", ".join(added) or "-")
 
 

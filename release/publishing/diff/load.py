@@ -71,7 +71,9 @@ def kinds(variant: Variant) -> tuple[str, ...]:
     if variant == variants.LEAN:
         return KINDS
     needed = (*KINDS, _KERNEL_CONFIG)
-    if variant.is_x86:  # A release with this flavor alone has the other kinds under plain names.
+    # For metal on x86-64, return the kinds that a release with only that flavor has. Four of them
+    # have the prefix `metal-`, and the others have plain names.
+    if variant.is_x86:
         prefixed = ("files", "elf", "slot", "uki")
         return tuple(variant.kind(kind) if kind in prefixed else kind for kind in needed)
     return tuple(map(variant.kind, needed))
@@ -184,6 +186,7 @@ def _contents(
     architecture = variant.architecture.name
     if architecture not in manifest.architectures:
         raise DiffError(f"{manifest.version} has no build for {architecture}", "leave out --arch")
+    # Only the architecture of `variant` counts. The flavor is the release's first one.
     variant = manifest.main_variant(variant.architecture)
     manifest = manifest.of_architecture(architecture)
     # Only the metal flavor can have a brand's drivers.

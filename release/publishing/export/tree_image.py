@@ -176,6 +176,7 @@ def _blobs_of(manifest: bytes) -> list[File]:
 def _push_blobs(
     session: Session, entry: Entry, architecture: Architecture, destination: RegistryDestination
 ) -> bytes:
+    """Upload the config and the compressed layer of a release's image. Return its manifest."""
     with tempfile.TemporaryDirectory() as name:
         scratch = Path(name)
         image = _image(session, entry, architecture, scratch)
@@ -202,6 +203,7 @@ def _chunks(path: Path) -> Iterator[bytes]:
 
 
 def _image(session: Session, entry: Entry, architecture: Architecture, scratch: Path) -> oci.Image:
+    """Make a release's image. Its only layer is written, uncompressed, to `scratch/layer.tar`."""
     kind_of = entry.manifest.main_variant(architecture).kind
     rows = json.loads(session.read(channel_log.artifact(session, entry, kind_of("files"))))
     session.fetch(channel_log.artifact(session, entry, kind_of("slot")), scratch / "slot")

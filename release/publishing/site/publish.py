@@ -108,6 +108,7 @@ def write(
         theme, formats, channels, releases, status, compared=comparison_paths, feeds=feeds(listed)
     )
     _link_advisories(store, state, listed)
+    # The timestamp's expiry stands in for the present, so the result depends only on `state`.
     _write_security_txt(store, site, state.timestamp.signed.expires)
     for entry in chain.from_iterable(releases.values()):
         path = release_path(entry.channel, entry.version)

@@ -50,6 +50,7 @@ _ATTEMPTS = 4
 _BACKOFF = Backoff(0.25)
 _UPDATE_ATTEMPTS = 50
 _DIGEST = "sha256"
+"""The name of the user metadata that holds an object's digest."""
 _CODE = re.compile(r"<Code>(\w+)</Code>")
 _MESSAGE = re.compile(r"<Message>([^<]{1,300})")
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S*")
@@ -286,6 +287,7 @@ class Bucket:
             current_revision = stored.revision if stored else None
             if current_revision != expected:
                 return False
+            # The object is still as expected, so the write was lost or wrongly refused. Try again.
         raise failure
 
     def update(self, key: str, change: Callable[[bytes | None], bytes]) -> None:
@@ -415,6 +417,7 @@ def _explain(url: str, what: str, text: str, is_denied: bool) -> BucketError:
             f"{what}: the server does not implement the request",
             "use a server that honours conditional writes",
         )
+    # A status 400 is final, unless it has no error code or its code means a broken transfer.
     if "status code: 400" in line and code not in ("", "RequestTimeout", "IncompleteBody"):
         return _bad_request(what, line, code)
     reason = " ".join(line.partition("<?xml")[0].split()).rstrip(":")

@@ -83,6 +83,7 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
         without_architectures=selection.without_architectures,
     )
     requested = {**others, **dict.fromkeys(named, own_filter)}
+    # If the source is an export too, what it has left out stays out.
     filters = {name: requested[name] | recorded(source, name) for name in requested}
     exported_names = sorted(requested) if selection.channels else named
     channels = [session.channel(name) for name in exported_names]
@@ -108,7 +109,8 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
         raise ExportError(
             f"{problem.path} {problem.message}", "check the repository", command="./strake verify"
         )
-    # Oldest first, so that a new release changes only the export's last manifests.
+    # Oldest first, so that a new release changes only the export's last OCI manifests. A release
+    # that the filter leaves out keeps its own manifest, and loses its other files.
     offers = [(channel.name, offer) for channel in channels for offer in channel.offers]
     for name, offer in sorted(offers, key=lambda pair: (pair[1].version, pair[0])):
         manifest = _find(session, target_path(name, offer.version, MANIFEST))
@@ -143,7 +145,7 @@ def _keep_evidence(version: Version, keep: Callable[[str, int], bytes | None]) -
             f"{version} has too many statements of rebuilders for an export",
             f"remove those of unknown keys from reproductions/{version}",
         )
-    list(RESULTS.fetch(version, keep))
+    list(RESULTS.fetch(version, keep))  # The generator calls `keep` only as it is consumed.
 
 
 def source_catalog(session: Session) -> Catalog | None:
@@ -181,7 +183,11 @@ def _has_architecture(offers: Sequence[Offer], channel_filter: Filter) -> bool:
 
 
 def _supplements(session: Session, channel: str, offers: Sequence[Offer]) -> Iterator[Target]:
-    """Yield the files about the exported releases, and the lists that older machines read."""
+    """Yield the files about the exported releases, and the lists that older machines read.
+
+    The lists of vulnerabilities are yielded for every release, because a machine may still run one
+    that is left out. A file that names no version is yielded too.
+    """
     versions = {None, *(str(offer.version) for offer in offers)}
     for kind in SUPPLEMENTS:
         for target in session.supplement(channel, kind).values():

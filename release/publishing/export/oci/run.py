@@ -1,7 +1,8 @@
 """Export the releases of a repository to an OCI registry or directory.
 
 Each file becomes a blob. The *catalog* is one more blob, which lists the files outside `targets/`
-and the filter of each channel.
+and the filter of each channel. The `Head` is the summary in the annotations of the export's index:
+the timestamp, the root's version, the catalog's digest and the channels.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -105,7 +106,7 @@ def export(
         )
     manifests = artifact.manifests(head, config, [*files, *documents])
     configs = {config: catalog}
-    if len(manifests) > 1:
+    if len(manifests) > 1:  # The catalog is the config of only the last manifest.
         configs[File.of("the empty catalog", artifact.filler())] = artifact.filler()
     for file, data in (documents | configs).items():
         files[file] = partial(_at_once, data)
@@ -130,6 +131,7 @@ def _collect_for(
     earlier_channels = set(earlier_head.channels if earlier_head else ())
     shared = earlier_channels & set(session.channel_names())
     earlier_filters = {name: recorded(earlier_catalog, name) for name in sorted(shared)}
+    # A filter in the first catalog format could leave out a current release. That is not kept.
     others = {
         name: replace(earlier_filter, even_current=False)
         for name, earlier_filter in earlier_filters.items()
@@ -139,6 +141,7 @@ def _collect_for(
         raise ExportError(
             f"{destination} has channels that the source lacks: {', '.join(sorted(lost))}", _REPLACE
         )
+    # A channel is also lost if it would have no release, although its earlier filter keeps some.
     for name, earlier_filter in earlier_filters.items():
         if not contents.releases[name] and earlier_filter.offers(session.channel(name).offers):
             raise ExportError(
@@ -198,7 +201,9 @@ def _earlier_export(session: Session, destination: Destination) -> Head | None:
     its_root = session.unsigned(f"metadata/{head.root}.root.json", LIMITS.root_max_length)
     if its_root and not is_signed_under(_parse_root(its_root)):
         raise ExportError(f"{destination} holds releases that other keys have signed", _REPLACE)
-    # After a rotation of the timestamp key, versions may start again.
+    # The destination is ahead if it has a root that the source lacks, or a higher timestamp
+    # version. Versions may start again after a rotation of the timestamp key, so a higher version
+    # counts only if the source's current key has signed it.
     is_newer = timestamp.signed.version > session.timestamp.version
     source_lacks_its_root = not its_root
     if source_lacks_its_root or (is_newer and is_signed_under(session.root)):

@@ -159,4 +159,5 @@ def _sha(entry: dict[str, Any]) -> str:
 
 
 def _is_ours(entry: dict[str, Any]) -> bool:
+    """Return whether an entry of the layout's index has the tag that exports use."""
     return _name(entry) == DEFAULT_TAG

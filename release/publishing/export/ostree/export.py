@@ -38,7 +38,10 @@ class _Build:
 
     @property
     def key(self) -> str:
-        """What identifies its files. Any exporter reuses the files of a commit with this key."""
+        """What identifies its files. Its commit stores this as `Commit.manifest`.
+
+        A later export, or another ref, reuses the files of a commit with the same key.
+        """
         return self.variant.suffixed(self.entry.manifest.digest)
 
 

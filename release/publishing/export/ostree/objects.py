@@ -17,6 +17,16 @@ _DIRMETA = f"(uuu{XATTRS})"
 _FILE_HEADER = f"(uuuus{XATTRS})"
 _ARCHIVE_HEADER = f"(tuuuus{XATTRS})"
 _SUMMARY = "(a(s(taya{sv}))a{sv})"
+"""The GVariant signatures of the formats. Their fields are:
+
+    XATTRS           a name and a value for each extended attribute
+    COMMIT           metadata, parent, related objects, subject, body, time, root's tree and meta
+    _DIRTREE         files (name, checksum), and directories (name, tree, meta)
+    _DIRMETA         UID, GID, mode, xattrs
+    _FILE_HEADER     UID, GID, mode, device, link target, xattrs
+    _ARCHIVE_HEADER  the content's size, and then the fields of _FILE_HEADER
+    _SUMMARY         refs (name, and the commit's size, checksum and metadata), and metadata
+"""
 
 MALFORMED = (ValueError, LookupError, OverflowError, zlib.error)
 """What decoding raises for damaged data."""

@@ -32,6 +32,7 @@ def add_slot(store: Store, slot: Path, file_list: Sequence[Row]) -> Directory:
         OstreeError: the slot does not match the file list, or holds what OSTree cannot store.
     """
     rows = {row["path"]: row for row in file_list}
+    # OSTree has no hard links, so each one gets the entry of its target.
     rows |= {path: rows[row["target"]] for path, row in rows.items() if row["kind"] == "hard"}
     for path, row in rows.items():
         if row["kind"] not in _TYPES:

@@ -19,10 +19,17 @@ PART_SIZE = 16 << 20
 FALLBACK_SIZE = 4 << 20
 
 _SUPERBLOCK = f"(a{{sv}}tayay{COMMIT}aya(uayttay)a(yaytt))"
+"""The delta's table of contents.
+
+Its fields are metadata, the time, the two commits' checksums, the new commit, deltas that must be
+applied first (none here), the parts and the fallbacks.
+"""
 _PART = f"(a(uuu)a{XATTRS}ayay)"
 _PART_VERSION = 0
 _XZ = b"x"
+"""The first byte of a part, which names its compression."""
 _OPEN_SPLICE_AND_CLOSE = b"S"
+"""The opcode that makes a whole object from a range of the part's contents."""
 
 _Object = tuple[ObjectName, File | bytes]
 
@@ -49,6 +56,7 @@ def _is_intact(store: Store, superblock: Path) -> bool:
     """Return whether the summary lists a delta as it is, and its parts have their checksums."""
     try:
         data = superblock.read_bytes()
+        # The summary has each superblock's digest as raw bytes, so it need not be parsed.
         if hashlib.sha256(data).digest() not in (store.directory / "summary").read_bytes():
             return False
         *_, parts, _fallbacks = decode(_SUPERBLOCK, data)
