@@ -62,8 +62,9 @@ async def carry_out(member: Member, request: Request, keep_token: bool) -> HttpR
             enrollment, revoked_tokens = _revoked(enrollment, state)
         if enrollment.token in state.tokens and not keep_token:
             deletions[records.TOKENS + enrollment.token] = None
-            # A member has a token if it joined as a worker. Then the list has that token already.
+            # For a member, `_revoked` has listed all tokens, so the list has this one already.
             revoked_tokens = revoked_tokens or [enrollment.token]
+        # The change fails if the CAs in `TRUST` have changed since `_revoked` named the newest.
         change = state.change({key: enrollment, **deletions}, records.TRUST)
         if await records.commit(member.store, change):
             break

@@ -20,7 +20,7 @@ class GrantError(StrakeError):
 def check(prefix: str, registry: str, read_only: bool = False) -> None:
     """Refuse a prefix that overlaps the cluster's own keys. Raises GrantError.
 
-    `registry` is the prefix of fleet's keys.
+    `registry` is the prefix of fleet's keys, and `OLD_REGISTRY` is that of fleet 1.0.
     """
     if not (0 < len(prefix) <= _MAX_PREFIX and prefix.isprintable()):
         raise GrantError(f"a prefix must have 1 to {_MAX_PREFIX} printable characters")
@@ -84,7 +84,7 @@ async def listed(auth: EtcdAuth) -> dict[str, bool]:
 
 
 async def revoke(auth: EtcdAuth, prefix: str) -> None:
-    """Raises GrantError or StoreError."""
+    """Take back the grant of exactly this prefix. Raises GrantError or StoreError."""
     matching = [
         grant
         for grant in await auth.permissions(ROLE) or ()

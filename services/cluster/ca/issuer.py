@@ -21,7 +21,10 @@ from services.lib.machine.identity import MACHINE_PREFIX, PEER_NAME
 
 CA_LIFETIME_S = 20 * 365 * 86400
 BACKDATE_S = 3600
-"""How long before its creation a certificate becomes valid, for clocks that are behind."""
+"""How long before its creation a certificate becomes valid, for clocks that are behind.
+
+A CA's own certificate is backdated further, by `TIME_ZONE_SKEW_S`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +100,7 @@ class ClusterCa:
 
 def new_ca(cluster: str, now: float) -> ClusterCa:
     """Return a new self-signed CA. Its subject is unique, so that two CAs can share a bundle."""
+    # The cluster's name is cut, because a common name has at most 64 characters.
     name = f"{cluster[:40]} cluster CA {secrets.token_hex(4)}"
     key = pki.new_key()
     return ClusterCa(self_sign(name, pki.load_key(key), now), key)

@@ -165,7 +165,8 @@ def _first_answer(members: Sequence[str], dial: Dial, attempt: Callable[[_Member
             errors.append(error)
     if errors and all(isinstance(error, _OtherCa) for error in errors):
         raise JoinError(errors[0].message, errors[0].hint, status=400)
-    # A member's answer says more than a failure to reach another member.
+    # A member's answer says more than a failure to reach another member, which has the status 0.
+    # Among errors with the same status, one with a hint is preferred.
     raise max(
         errors,
         key=lambda error: (error.status, bool(error.hint)),

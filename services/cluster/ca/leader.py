@@ -34,7 +34,8 @@ _FORGET_S = 90 * 86400
 class Leader:
     """One leadership's work. `release` frees what a machine holds in the other features.
 
-    `member` must have a `FencedClient`, because a leader notices late that it has been replaced.
+    A leader notices late that it has been replaced. So `member.etcd` must be a `FencedClient`,
+    whose writes fail once this machine no longer leads.
     """
 
     def __init__(self, member: Member, release: Callable[[str], Awaitable[None]]) -> None:
@@ -43,9 +44,10 @@ class Leader:
         self._progress: tuple[str, int] = ("", 0)
         """The rotation's current step, and the fewest lagging workers that it has had so far."""
         self._progress_time = 0.0
+        """When `_progress` was last set. `TIMEOUT_S` counts from then."""
 
     async def run(self) -> None:
-        """Raises StrakeError."""
+        """Do the work that is due after each change of the records. Raises StrakeError."""
         directory = self._member.directory
         while True:
             change = directory.next_change
@@ -133,7 +135,7 @@ class Leader:
         if await self._commit(rotation.next_step(state, current)):
             if lagging_workers:
                 log.warning("the CA's rotation goes on without %s", ", ".join(lagging_workers))
-            if state.trust.issuer == current.ca:
+            if state.trust.issuer == current.ca:  # Then this step has dropped the old CA.
                 log.info("the cluster's CA has been rotated")
 
     async def _commit(self, change: Change) -> bool:

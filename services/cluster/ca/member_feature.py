@@ -79,6 +79,8 @@ class MemberFeature:
 
         Only this machine's own etcd is used, which is the first of the servers. An evicted member's
         etcd is no longer part of the cluster, so an evicted member cannot register again.
+
+        The client has the certificate of `root`, because this member's etcd user may not exist yet.
         """
         config = self._host.settings().etcd
         root = self.member.identity.paths.root_certificate

@@ -243,10 +243,11 @@ class State:
         self.statuses: dict[str, Status] = {}
         self._revisions: dict[str, int] = {}
         self.others: dict[str, bytes] = {}
-        """The values of the registry's keys that were read along with the records."""
+        """The raw values of the keys outside `cluster/` that were read, such as `machines/ID`."""
         self.apply(items)
 
     def apply(self, items: Iterable[Item]) -> None:
+        """Take in keys from etcd. An item whose value is None is a deletion."""
         tables: dict[str, tuple[dict[str, Any], type[Record]]] = {
             TOKENS: (self.tokens, JoinToken),
             MACHINES: (self.machines, Enrollment),

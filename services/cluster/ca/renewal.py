@@ -41,7 +41,8 @@ _EVICTED = b"This machine has been evicted from its cluster\n"
 _MIN_RETRY_S = 1.0
 _MAX_RETRY_S = 60.0
 _MAX_SLEEP_S = 60.0
-"""Timers do not notice that the clock was set or that the machine was suspended."""
+"""The longest sleep between two looks at the certificate. There is a limit because a timer does not
+notice that the clock was set or that the machine was suspended."""
 
 
 def renewal_time(current: Certificate, lifetime: float, now: float, jitter: float) -> float:
@@ -205,6 +206,7 @@ class Renewal:
                 return 0.0
         elif trust and trust.bundle and current.issuer_in(trust.bundle) != trust.issuer:
             return 0.0
+        # A worker's certificate has its dates from a member's clock.
         now = time.time() + (0.0 if own.is_member else self._skew)
         return renewal_time(current, own.certificate_lifetime, now, self._jitter) - now
 

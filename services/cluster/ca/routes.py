@@ -106,6 +106,8 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
         problem = _certificate_problem(status, state, member, is_up=bool(live))
     return {
         "id": machine_id,
+        # A member's enrollment has the address of its etcd. A worker's has only the address from
+        # which it last joined or renewed, so the one that it reports now is preferred.
         "address": live.address if live and enrollment.role != MEMBER else enrollment.address,
         "hostname": (live.hostname if live else "") or enrollment.hostname,
         "role": enrollment.role,

@@ -46,7 +46,7 @@ class Signer:
         try:
             return await self._run(jobs)
         except (OSError, ValueError) as error:
-            reason = str(error) or "timed out"
+            reason = str(error) or "timed out"  # TimeoutError is an OSError without a message.
             return [{"error": f"the signing process has failed: {reason}"}] * len(jobs)
 
     async def _run(self, jobs: Sequence[Job]) -> list[dict[str, Any]]:

@@ -18,6 +18,7 @@ from services.lib.machine.identity import ADMIN_NAME
 from services.lib.transport.http import HttpResponse
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,58}")
+"""At most 59 characters, so that `user:NAME` fits the 64 of a certificate's common name."""
 _PROOF_DIGEST = re.compile(r"[0-9a-f]{64}")
 
 

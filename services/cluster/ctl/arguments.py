@@ -35,6 +35,7 @@ def call(client: Client, method: str, path: str, body: Json | None = None) -> Js
     try:
         return client.call(method, f"cluster/{path}", body, wait=_WAIT_S)
     except ApiError as error:
+        # A route's own 404 has a hint. One without means that the server lacks the route.
         if error.code == 404 and not error.hint:
             hint = "this command is for clusters that were made with `cluster init`"
             raise ApiError("This is not a secure cluster", error.code, hint) from error
@@ -71,6 +72,7 @@ def ssh_keys(flags: Arguments) -> list[str]:
     for name in flags.ssh_key:
         lines = [line.strip() for line in read_file(name).splitlines()]
         entries = [line for line in lines if line and not line.startswith("#")]
+        # A key looks like `ssh-ed25519 AAAA...`, and may have options before it.
         are_keys = all(re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in entries)
         if not entries or not are_keys:
             raise FleetError(f"{name} is not a file of public SSH keys")

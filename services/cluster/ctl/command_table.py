@@ -1,6 +1,8 @@
 """The table of all `fleetctl` commands: those of the scheduler, and the cluster manager's own.
 
-A command is `exact` if it would take an abbreviation away: `fleetctl he` must still mean `help`.
+An `exact` command cannot be abbreviated. That keeps the abbreviations of the scheduler's commands
+unambiguous: `health` is exact, so that `fleetctl he` still means `help`. A `standalone` command
+gets no client, and connects by itself if it needs to.
 """
 
 from __future__ import annotations

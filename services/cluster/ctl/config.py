@@ -32,6 +32,8 @@ _JSON = Flag("json", "Print the result as JSON", boolean)
 _CHANGING = (NO_BLOCK, _JSON)
 _LISTING = (FULL, NO_LEGEND, _JSON)
 _CLAIMS = "cluster/group-claims"
+"""The route for *claims*. A worker claims a group if only the metadata that it reports itself puts
+it into that group."""
 _OPEN_CLAIMS = "root on a worker can claim a group in its fleet.conf, and read that group's config"
 _VALIDATION_S = 90.0
 """The time that the server may take to validate one config."""
@@ -93,7 +95,7 @@ def set_configs(client: Client, flags: Arguments) -> int:
     try:
         edits = call(client, "POST", "config", body, _VALIDATION_S * len(contents))["configs"]
     except ApiError as error:
-        if error.code != 422:
+        if error.code != 422:  # 422 means that a config is invalid.
             raise
         raise FleetError(_with_file_names(error.message, files), error.hint) from error
     for edit in edits:

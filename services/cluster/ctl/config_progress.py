@@ -1,4 +1,9 @@
-"""Waiting for the rollouts that a `config` command has started, and describing their state."""
+"""Waiting for the rollouts that a `config` command has started, and describing their state.
+
+`services.cluster.group_config.report` builds the status that is polled here, and explains the
+states of groups and machines. A revision's `outcome` is `pending` during its rollout, and then
+`applied`, `failed`, or `superseded` by a newer revision.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,9 @@ _MAX_LOAD = 0.1
 """The share of the server's time that polling may take, however large the cluster is."""
 _REQUEST_S = 15.0
 _ACTIVE = ("rolling out", "catching up", "reverting")
+"""The states of a group whose rollout has not ended."""
 _SKIPPED = ("down", "excluded", "postponed", "unsupported")
+"""The states of a machine that a rollout does not wait for."""
 
 
 def call(
@@ -34,6 +41,7 @@ def call(
     try:
         return client.call(method, path, body, wait)
     except ApiError as error:
+        # A route's own 404 has a hint. One without means that the server lacks the route.
         if error.code != 404 or error.hint:
             raise
         hint = "update its machine, or choose another one with --endpoint"
@@ -128,6 +136,8 @@ class _Rollout:
         revision: Json = next(
             (entry for entry in revisions if entry["revision"] == self._number), {}
         )
+        # A revision that is no longer listed has been pushed out by newer ones. The number 0 means
+        # that the group has no config, so there is nothing to apply.
         outcome = revision.get("outcome", "superseded" if self._number else "applied")
         self.result = self._edit | {"outcome": outcome, "machines": machines}
         if not wait:
@@ -135,6 +145,7 @@ class _Rollout:
             if not machines and not revision.get("removal"):
                 self._say_waiting(machines)
             return
+        # If another revision is being rolled out, the machines' states are about that one.
         another_is_pending = any(
             entry["outcome"] == "pending" and entry is not revision for entry in revisions
         )
@@ -151,6 +162,7 @@ class _Rollout:
             self._show(machine, failed=outcome == "failed", removal=bool(revision.get("removal")))
 
     def _goes_on(self, group: Json) -> bool:
+        """Return whether the rollout is active, or a machine that postponed it may yet begin."""
         postponed = any(machine["state"] == "postponed" for machine in group["machines"])
         may_recover = (
             group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
@@ -194,12 +206,15 @@ class _Rollout:
         installed = f"revision {machine['revision']}" if machine["revision"] else "no config"
         was_shown = machine["id"] in self._shown
         notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
-        if state == "down" and detail:  # the revision has failed on it
+        if state == "down" and detail:  # It was not skipped: the revision has failed on it.
             return state, ""
         if state in _SKIPPED:
             return f"{state}, skipped", detail
         if state not in ("current", "reverted"):
             return state, detail
+        # The machine is done. If the revision has failed, it was affected if it was seen changing
+        # or is the one on which it failed (`reverted`). Otherwise a new revision affects every
+        # machine, and a repeated one only those that were seen changing.
         if failed and (was_shown or state == "reverted"):
             return f"reverted to {installed}", "; ".join(filter(None, (detail, notes)))
         if not failed and (was_shown or self._edit["changed"]):

@@ -81,12 +81,18 @@ def evict(client: Client, flags: Arguments) -> int:
 def another_member(
     client: Client, flags: Arguments, listing: Json, machine: Json
 ) -> Iterator[Client]:
-    """Yield a client that does not depend on `machine`, if the endpoints allow that."""
+    """Yield a client that does not depend on `machine`, if the endpoints allow that.
+
+    If `machine` is one of several members and the endpoints use HTTPS, it is removed from the
+    endpoints in `flags`. Otherwise `client` itself is yielded. `listing` is the response of the
+    route `machines`, whose `servedBy` is the ID of the member that sent it.
+    """
     others = [host for host in listing["members"] if host != machine["address"]]
     if machine["role"] == "member" and others and flags.options.endpoint.startswith("https:"):
         given = [url for url in flags.options.endpoint.split(",") if url.strip()]
         urls = [url for url in given if urlsplit(url).hostname != machine["address"]]
-        # An endpoint may also lead to `machine` under another name than its address.
+        # Use the other members' addresses if no endpoint is left. Do so too if none was removed
+        # although `machine` has responded: an endpoint then leads to it under another name.
         if not urls or (urls == given and machine["id"] == listing["servedBy"]):
             urls = [member_url(host, API_PORT) for host in others]
         flags.options = flags.options._replace(endpoint=",".join(urls))

@@ -116,6 +116,8 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
         try:
             client = cleanup.enter_context(connect(options._replace(endpoint=url)))
         except FleetError as error:
+            # `connect` fails if this machine has not joined its cluster, which is a finding.
+            # For a remote endpoint, it fails only if the options are wrong.
             if not is_local(options):
                 raise
             return _Server(url, None, error=error)
@@ -125,6 +127,7 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
             return _Server(url, client, error=too_old() if error.code == _NOT_FOUND else error)
 
     with ThreadPoolExecutor() as pool:
+        # With a tunnel, fleetctl always uses only the first endpoint.
         servers = pool.map(ask, urls[:1] if options.tunnel else urls)
         return sorted(servers, key=lambda server: server.rank)
 
@@ -211,9 +214,9 @@ def _etcd_config(options: Options) -> GatewayConfig | None:
 
 def _examine_registry(client: Client, findings: _Health) -> None:
     """Add to `findings` what the ordinary routes say of machines, units, configs and access."""
+    configs = _get(client, findings, "config")
     # After an alarm, etcd takes no writes, and the records of machines and units go stale. They are
     # then not judged, because the alarm is the problem to report.
-    configs = _get(client, findings, "config")
     is_writable = not diagnosis.alarms(findings.members)
     findings.machines = _attempt(findings, "the machines", client.machines)
     unpinned: list[str] = []
@@ -229,6 +232,8 @@ def _examine_registry(client: Client, findings: _Health) -> None:
         findings.problems += _of_configs(configs)
     if findings.secure is not False:
         _examine_access(client, findings, is_writable=is_writable)
+    # An unpinned unit has a volume, but its file does not say that it must stay on its machine.
+    # The scheduler of an older release would move it away from its data.
     if unpinned and (older := _older_schedulers(findings)):
         findings.problems.append(diagnosis.unpinned_data(unpinned, older))
     if findings.secure is False:
@@ -271,7 +276,10 @@ def _attempt(findings: _Health, what: str, call: Callable[[], _T]) -> _T | None:
 
 
 def _older_schedulers(findings: _Health) -> list[str]:
-    """Return the addresses of the machines of an older release that could run the scheduler."""
+    """Return the addresses of the machines of an older release that could run the scheduler.
+
+    Such a machine reports no `version`. A worker never runs the scheduler.
+    """
     older = [row.get("primaryIP", "") for row in findings.machines or () if not row.get("version")]
     workers = {row["address"] for row in findings.enrolled or () if row["role"] == "worker"}
     return [address for address in older if address not in workers]
@@ -293,6 +301,7 @@ def _ineffective_grants(listed: Sequence[Json]) -> dict[str, str]:
 
 def _of_configs(configs: Json) -> Iterator[Problem]:
     """Yield the reason why rollouts of configs are `stalled`, unless the report has it already."""
+    # The report has "no machine leads the engine" as the problem that there is no scheduler.
     lacks_scheduler = configs["stalled"].startswith("no machine")
     if configs["stalled"] and configs["groups"] and not lacks_scheduler:
         message = f"rollouts of configs are paused: {configs['stalled']}"

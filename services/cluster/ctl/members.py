@@ -196,8 +196,9 @@ def _refresh_machine(given: tuple[str, ...]) -> tuple[str, ...]:
     except joining.JoinError as error:
         if error.status not in (400, joining.NOT_ENROLLED):
             raise
-        # The cluster does not know this worker, so the hint is to join again. Joining replaces the
-        # metadata from the old token, which units may depend on, so the new token repeats it.
+        # The cluster does not know this worker, or has a CA that the worker does not know (400).
+        # So the hint is to join again. Joining replaces the metadata from the old token, which
+        # units may depend on, so the new token repeats it.
         pairs = (f"--metadata={key}={value}" for key, value in own.metadata.items())
         create = shlex.join(("fleetctl", "token", "create", *pairs))
         raise StrakeError(

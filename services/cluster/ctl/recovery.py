@@ -47,7 +47,8 @@ def recover(flags: Arguments) -> int:
         with restoring.workspace() as work:
             say(f"Recovering {seed.name} from {data}, with {address} as its only member")
             snapshot = restoring.snapshot_of(data.absolute(), wal, work)
-            # A machine that is a member, or has a member's config, runs flanneld if it needs to.
+            # `network` enables flanneld. Only a machine that is new to the cluster needs that: a
+            # member, or a machine with a member's config, already runs flanneld if it has to.
             is_new_here = is_copy and not MEMBER_SEED.exists()
             restored = restoring.restore(
                 snapshot,

@@ -55,7 +55,8 @@ def restore(flags: Arguments) -> int:
             _require_no_data(own, force=flags.force)
             seed = new_member.without_foreign_subnet(backup.seed)
             address = new_member.choose_address(seed, members)
-            # A machine that is a member, or has a member's config, runs flanneld if it needs to.
+            # `network` enables flanneld. Only a machine that is new to the cluster needs that: a
+            # member, or a machine with a member's config, already runs flanneld if it has to.
             is_new_here = not restoring.local_seed()
             if members and address != members[0]:
                 _require_stopped_etcd()
@@ -144,6 +145,7 @@ def _read(flags: Arguments, name: str, work: Path) -> _Backup:
             raise
         say(f"{name} is a snapshot of etcd, so the CA is the one that this machine has")
         return _Backup(Path(name).expanduser().absolute(), None, own)
+    # `origin` is the fingerprint of the CA with which this machine joined its cluster.
     origin = PATHS.origin.read_text() if identity.load() else ""
     seed = restoring.choose_ca(manifest, own, origin)
     if seed != manifest.seed:

@@ -42,8 +42,10 @@ def rotate(client: Client, flags: Arguments) -> int:
     if flags.ca_cert and flags.self_signed:
         raise UsageError("--self-signed cannot be used with --ca-cert")
     current = arguments.call(client, "GET", "ca")
+    # A rotation that is already running does not use --ca-cert. With that flag the request is
+    # therefore always sent, so that the server refuses it.
     if current["phase"] == "idle" or flags.ca_cert:
-        if credentials.user_name(flags):
+        if credentials.user_name(flags):  # A person who cannot renew would be locked out.
             credentials.check(flags)
         authority = _own_authority(flags, current["cluster"]) if flags.ca_cert else ""
         request = {"authority": authority, "selfSigned": flags.self_signed}

@@ -107,6 +107,7 @@ def revoke(client: Client, flags: Arguments) -> int:
     """Revoke a token. If the user passes a whole token, only its ID is sent and printed."""
     given = arguments.expect(flags, "token ID").strip()
     token_id = given.removeprefix("fleet1.").partition(".")[0]
+    # An empty ID would match no route, so it is sent as "-", which no token has.
     arguments.call(client, "DELETE", f"tokens/{quote(token_id or '-', safe='')}")
     print(f"Token {token_id} revoked")
     return 0

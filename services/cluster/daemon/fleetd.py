@@ -167,7 +167,8 @@ class Daemon:
                 sd_notify("STOPPING=1")
                 for task in tasks:
                     task.cancel()
-                # After a mere restart, the next fleetd renews this machine's lease.
+                # Wind down only for a stop, and with `monitor` still following the units. After a
+                # mere restart, the next fleetd renews this machine's lease before it expires.
                 if await systemd.is_stopping(SERVICE):
                     await _wind_down(systemd, hosted, agent)
                 monitor.cancel()

@@ -18,7 +18,8 @@ _ROUTES = Path("/proc/net/route")
 _LOCAL = ("lo", "fleet-dns")
 """The interfaces that other machines cannot reach."""
 _DISK_STEPS = 32
-# A disk is full if it has less free space than both of the first two, or fewer free inodes.
+# A disk is full if its free space is below both `_FULL_BYTES` and `_FULL_FRACTION` of its size, or
+# if it has fewer than `_FULL_INODES` free inodes.
 _FULL_BYTES = 256 << 20
 _FULL_FRACTION = 0.02
 _FULL_INODES = 100
@@ -92,7 +93,9 @@ def _capacity(disk: os.statvfs_result, declared_disk: int) -> Resources:
 def disk_capacity(size: int, free: int, declared: int) -> int:
     """Return the disk capacity to advertise, such that a new unit cannot request more than is free.
 
-    Free space is rounded down to coarse steps. The result is never zero, which would mean unknown.
+    The scheduler subtracts what the machine's units have `declared`, so that is added to the free
+    space. Free space is rounded down to a multiple of `size // _DISK_STEPS`. The result is never
+    zero, which would mean unknown.
     """
     step = max(1, size // _DISK_STEPS)
     return min(size, declared + max(1, free - free % step))

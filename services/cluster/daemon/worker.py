@@ -1,4 +1,8 @@
-"""What is different on a worker: it leaves shared keys and its API's requests to the members."""
+"""What is different on a worker: it leaves shared keys and its API's requests to the members.
+
+A *shared key* is a key of the registry that is not one machine's own, such as `holder/UNIT`. etcd
+does not let a worker write it; see `services.fleet.registry.delegation`.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +29,7 @@ _OWN_HEADERS = ("connection", "content-length", "date", "server", "transfer-enco
 """The response headers that describe one hop."""
 _FORWARD_TIMEOUT_S = 60.0
 _GONE = 410
+"""The status for variables that the cluster lacks. A 404 means that a member lacks the route."""
 
 
 class WorkerStore(GatewayStore):

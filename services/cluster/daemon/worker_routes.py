@@ -40,13 +40,18 @@ class WorkerRoutes:
         except delegation.RefusedError as error:
             log.warning("refusing a request of machine %s: %s", machine, error)
             raise RequestError(403, error.message) from error
-        # A change that is None is not written, and is reported as not applied.
+        # `approve` returns None for a change whose guard has already failed. Such a change is not
+        # written, and is reported as not applied.
         writes = [await self._leased(change) for change in approved if change]
         results = iter(await self._store.commit(writes))
         return reply({"applied": [change is not None and next(results) for change in approved]})
 
     async def _leased(self, change: Change) -> Change:
-        """Make the response to a request for a journal expire."""
+        """Attach a lease to a response with a journal, and return other changes as they are.
+
+        A machine responds to a request for its journal in a key below `answered/`, which must
+        expire. A worker's change arrives without a lease.
+        """
         first_key, _ = change.puts[0] if change.puts else ("", b"")
         if first_key.startswith("answered/"):
             return replace(change, lease=await self._store.grant(round(journal_relay.TIMEOUT_S)))

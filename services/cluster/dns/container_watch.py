@@ -40,6 +40,7 @@ class ContainerWatch:
     """Keeps `running` and `health` current, and calls `changed` afterwards.
 
     What the engines have said is saved to `path`, so that the next process knows it at once.
+    The argument `run` is the directory /run, below which the runtimes have their directories.
     """
 
     def __init__(

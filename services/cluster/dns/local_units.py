@@ -124,6 +124,7 @@ class LocalUnits:
         if not containers and not has_exited and self._awaits_container(run):
             self._stop_check(run)
             return replace(state, health=Health.STARTING, address="", ports=())
+        # This stays "" for a plain oneshot unit, which therefore gets no address below.
         machine = self._machine_address() if containers or run.settings.check else ""
         address, ports = endpoints.locate(run.settings, containers, self._subnet, machine)
         healths = [self._health_of(run, container) for container in containers]
@@ -241,7 +242,11 @@ class LocalUnits:
         return None
 
     def _save(self, changed: _Run) -> None:
-        """Save the runs for the next process, if `changed` has a check or awaits a container."""
+        """Save the runs for the next process, unless the run `changed` has nothing to save.
+
+        A run is saved if it has a `HealthCheck=`, awaits a container, or has a container whose
+        check has passed.
+        """
         if changed.settings.check or changed.wait_until or changed.were_healthy:
             rows = {
                 name: (run.identity, run.checked, run.wait_until, *run.were_healthy)
