@@ -58,6 +58,7 @@ class ServiceDiscovery:
         host.units.observe(self._on_unit)
         host.on_reload.append(self._update_unit_states)
         host.start_barrier.append(self._until_resolving)
+        # The container network announces when it may have given containers new addresses.
         moves.listeners.append(self._units.containers.inspect_again)
 
     async def run(self) -> None:

@@ -4,7 +4,7 @@ It has an election of its own, because the engine's leader may be an older fleet
 The records have no lease, so they stay while there is no publisher.
 
 `Catalog` takes in the machines, assignments and unit states, and says which record each copy should
-have. This module writes the differences.
+have. A *copy* is a unit on one machine. This module writes the differences.
 
 Normally, a copy gets a record only if the unit is assigned to that machine. But if the registry is
 emptied or restored from a backup, assignments are lost, and the machines keep their units running
@@ -68,6 +68,7 @@ class _Term:
         # an earlier publisher has accepted, and those in `former`.
         kept = (copy for copy, record in self._published.items() if record.kept)
         self._catalog = Catalog((*kept, *former()))
+        # Check every record in etcd, so that those of copies that are gone are deleted.
         self._catalog.changed.update(self._published)
         restored, restored_revision = await self._store.read(records.RESTORED)
         self._catalog.is_restored = bool(restored)

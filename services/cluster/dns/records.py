@@ -100,7 +100,7 @@ def decode(value: bytes) -> Record:
 
 
 def address(text: str) -> str:
-    """Return an IP address in its canonical form. Raises ValueError."""
+    """Return an IP address in canonical form, without a zone such as `%eth0`. Raises ValueError."""
     return sys.intern(str(ip_address(str(text).partition("%")[0])))
 
 

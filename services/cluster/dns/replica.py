@@ -47,7 +47,8 @@ _COPY_DELAY_S = 10.0
 class Replica:
     """Keeps `zone` equal to the records in etcd.
 
-    It saves the zone to `path` for the next process, and less often to `on_disk` for the next boot.
+    It *saves* the zone to `path`, in /run, for the next process. Less often, it *copies* that file
+    to `on_disk` for the next boot.
     """
 
     def __init__(
@@ -197,7 +198,7 @@ class Replica:
             while (left := self._hold_until - now()) > 0:
                 await asyncio.sleep(left)
             await self.is_current.wait()
-            if now() >= self._hold_until:
+            if now() >= self._hold_until:  # Otherwise a new hold has begun during the wait.
                 for keys in self._held.values():
                     for key in keys:
                         self._zone.delete(key)

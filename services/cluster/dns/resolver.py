@@ -77,7 +77,12 @@ def upstream_servers(host_conf: str, upstream_conf: str, earlier: Sequence[str] 
 
 
 def rules(servers: Sequence[str]) -> str:
-    """Return the nftables script that replaces the table."""
+    """Return the nftables script that replaces the table.
+
+    The table is added before it is deleted, so that the deletion cannot fail. `prerouting`
+    redirects the containers' queries for `servers` to `ADDRESS`. `input` lets only those queries
+    and the host itself reach `ADDRESS`, so that resolved does not answer other machines.
+    """
     redirections = "".join(
         f'    iifname "{bridge}" ip daddr {{ {", ".join(servers)} }}'
         f" meta l4proto {{ tcp, udp }} th dport 53 dnat to {ADDRESS}:{server.PORT}\n"

@@ -59,6 +59,7 @@ async def serve(zone: Zone, sockets: Sequence[socket.socket]) -> None:
             connections.pop(writer, None)
             writer.close()
 
+    # asyncio closes the sockets that it is given, so it gets duplicates.
     transport, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(zone), sock=udp.dup())
     with closing(transport), closing(await asyncio.start_server(converse, sock=tcp.dup())):
         try:

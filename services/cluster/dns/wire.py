@@ -207,6 +207,7 @@ class _Writer:
         self.message = bytearray(_HEADER.size) + query.question
         self._limit = limit
         self._offsets: dict[Name, int] = {}
+        """Where each suffix of the question's name begins in the message."""
         offset = _HEADER.size
         for index, label in enumerate(query.name):
             self._offsets[query.name[index:]] = offset

@@ -146,6 +146,7 @@ def _taken(config: NetworkConfig, claim: Claim, others: Sequence[str]) -> list[I
 def _preferred(
     reserved: Sequence[str], mine: Sequence[str], once_owned: Sequence[str], claim: Claim
 ) -> tuple[IPv4Network | None, ...]:
+    """Return the subnets of steps 1 to 4 of `choose`, in order. None stands for no subnet."""
     return (
         *map(leases.subnet_of, reserved),
         *(subnet for subnet in map(leases.subnet_of, mine) if subnet == claim.previous),
@@ -188,6 +189,7 @@ def _pick(
     config: NetworkConfig, taken: Sequence[IPv4Network], owners: dict[str, Entry], claim: Claim
 ) -> IPv4Network:
     """Return a random free subnet, if possible one that has never had an owner."""
+    # Up to `len(owners)` of these have had an owner, which leaves `_CANDIDATES` unused ones.
     free = list(islice(_free(config, taken), _CANDIDATES + len(owners)))
     if not free:
         problem = f"no subnet is free between {config.subnet_min} and {config.subnet_max}"

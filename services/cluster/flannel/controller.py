@@ -76,6 +76,7 @@ class Controller:
         that until a member has given it write access to the lease's key. It is also set during each
         attempt, so that an attempt that fails is repeated."""
         self._snapshot: Snapshot | None = None
+        """The keys in etcd, which the watch updates in place, or None while etcd cannot be read."""
         self._etcd_error = ""
         self._written_at = 0
         """A snapshot before this revision does not show this machine's last write."""
@@ -198,6 +199,7 @@ class Controller:
                 notes.append(f"warning: cannot save the subnet and the peers: {error.strerror}")
                 succeeded = False
             await self._apply(self.state, survey, notes)
+            # etcd may replace the saved subnet, so it must have answered or failed first.
             if tried_etcd:
                 self.ready.set()
         return succeeded

@@ -27,6 +27,8 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
 
     Connections to a published port (`ct status dnat`) are left to the engines, which must
     masquerade those that return to the same bridge.
+
+    A second chain, `forward`, sets `_ADMITTED` on what the cluster sends to this machine's subnet.
     """
     network = state.config.network
     subnet = state.subnet
@@ -49,7 +51,7 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
     from_cluster = f'iifname "{backend.device}" ' if is_tunnelled else ""
     hook = "type nat hook postrouting priority srcnat - 10"
     lines = (
-        _TABLE,
+        _TABLE,  # This creates the table if it is missing, so that the deletion cannot fail.
         f"delete {_TABLE}",
         f"{_TABLE} {{",
         "chain postrouting {",

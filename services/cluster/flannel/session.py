@@ -96,6 +96,7 @@ async def run(
     members_allocate = identity is not None and not is_owners_setup
     async with AsyncExitStack() as stack:
         stack.callback(os.close, await _await_lock())
+        # fleetd's client is used only if the options change none of the settings for etcd.
         if shared and members_allocate and config == etcd_config(Options(), identity):
             etcd = shared
         else:

@@ -78,6 +78,7 @@ class State:
 
 def save(state: State, paths: Paths) -> None:
     """Save a state. Only root can read it, because of WireGuard's PSK. Raises OSError."""
+    # Latin-1 maps each byte to one character, so that any value from etcd can be stored as JSON.
     stored = {
         "options": replace(state.options, etcd_password="").to_json(),
         "config": state.config.source.decode("latin-1"),

@@ -3,6 +3,9 @@
 `subnets/NAME` is a subnet's lease, and `owners/NAME` has the ID of the machine that leased it last.
 A `Claim` is a machine's request for a subnet. In a secure cluster, a worker may write only the key
 of its own lease, so each change of a lease also changes those permissions.
+
+An *etcd lease* is something else: it gives the key of a subnet's lease its TTL. A *reservation* is
+a subnet's lease without one.
 """
 
 from __future__ import annotations

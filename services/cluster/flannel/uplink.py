@@ -19,7 +19,9 @@ TIMEOUT_S = 60.0
 PODMAN_BRIDGE = "podman0"
 DOCKER_BRIDGE = "docker0"
 _OVERLAY_PREFIXES = ("flannel", PODMAN_BRIDGE, DOCKER_BRIDGE, "cni0")
+"""The devices that carry flannel's network: its tunnel, and the default container bridges."""
 _CONTAINER_PREFIXES = ("flannel", "podman", "docker", "cni", "br-", "veth")
+"""The devices of any container network. The last resort for an uplink passes over them."""
 
 
 class UplinkError(StrakeError):

@@ -21,6 +21,7 @@ from services.lib.transport.http import HttpResponse
 _ALLOWED = records.PREFIX + "claims-allowed"
 _MAX_ATTEMPTS = 10
 _MARK = records.Record().encode()
+"""The value of both keys. Only their existence counts."""
 
 
 async def deny_by_default(registry: Store, *guards: Guard) -> None:
@@ -66,9 +67,15 @@ async def _overrides_with(registry: Store, key: str, metadata: Mapping[str, str]
 def _to_store(snapshot: Snapshot, node: Node, effective: Mapping[str, str]) -> dict[str, str]:
     """Return the part of a worker's own metadata to store. `effective` is what places its units.
 
-    A key is stored if one of the worker's groups uses it. Any other key is stored unless the
-    worker's token limits its claims, or a config has replaced the value: the stored value would win
-    over the config's.
+    A key is stored if the name of one of the worker's groups uses it. Any other key is stored too,
+    except in two cases:
+
+    - The worker's token had metadata (`node.assigned`). The worker may then not claim a group by
+      this key alone, and storing the key would put it into such groups.
+    - A config has replaced the value, so that it differs from `effective`. The stored value would
+      win over the config's.
+
+    Keys that a token or an administrator has set already are left out. A member gives {}.
     """
     if (granted := snapshot.granted(node.id)) is None:
         return {}

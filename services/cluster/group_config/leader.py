@@ -52,6 +52,11 @@ class Leader:
         await until_first_error(self._decide(), *map(self._watch, watched))
 
     async def _watch(self, prefix: str) -> None:
+        """Pass the changes below `prefix` to the snapshot.
+
+        The watch begins after the earliest of the first reads. It therefore drops the changes that
+        a later read has included already, and also the keys that are outside `PREFIXES`.
+        """
         async for items in self._store.watch(prefix, min(self._read_at.values()) + 1):
             for item in items:
                 for known, revision in self._read_at.items():

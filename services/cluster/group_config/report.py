@@ -134,7 +134,20 @@ def _describe(
 ) -> tuple[str, str]:
     """Return a machine's state with regard to one group, and the reason for it.
 
-    `goal` is the layer that the machine should get, or None for no config of this group.
+    `goal` is the layer that the machine should get, or None for no config of this group. The
+    states are:
+
+    unsupported  it has no config service
+    excluded     its metadata selects the group, but is not trusted
+    down         its fleetd is not running
+    applying     it is carrying out a target that changes this group's layer
+    reverting    it is doing so to undo a revision that has failed
+    kept         it runs a revision that etcd has lost
+    current      it has its goal
+    reverted     it has its goal, after the newest revision has failed on this very machine
+    failed       it has failed with its goal, which works elsewhere
+    postponed    it has declined its target, or has not responded
+    queued       it waits for its turn
     """
     layer = node.layer(history.group)
     status = node.status

@@ -118,6 +118,8 @@ class Rollout:
                 survey.ready.append(node)
         survey.ready.sort(key=self._position)
         self._add_orders(survey)
+        # The machine that has or gets the turn must not get a second target in the same step, so
+        # it is removed from `immediate`.
         if snapshot.turn:
             changes += self._end_turn(snapshot.turn, nodes.get(snapshot.turn.machine))
             survey.immediate.pop(snapshot.turn.machine, None)

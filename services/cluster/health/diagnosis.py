@@ -292,7 +292,12 @@ def of_units(units: Iterable[Json], machines: Sequence[Json]) -> Iterator[Proble
 
 
 def of_states(units: Iterable[Json], states: Iterable[UnitState], now: float) -> Iterator[Problem]:
-    """Name the units that have failed on a machine, or that have never got ready there."""
+    """Name the units that have failed on a machine, or that have never got ready there.
+
+    `judge` is the test that fleetctl applies after it has started a unit. Its verdict `SKIPPED`,
+    for a unit that systemd has not started, as for an unmet condition, is no failure here. A state
+    whose unit is not among `units` is ignored.
+    """
     desired = {unit["name"]: unit.get("desiredState") for unit in units}
     failed = set()
     for state in states:

@@ -130,7 +130,7 @@ class Monitor:
         """Tell the cluster if this machine has a wrong clock, or another machine's ID."""
         host = self._host
         skew = diagnosis.own_skew(report.members)
-        is_clone = bool(host.join_error())
+        is_clone = bool(host.join_error())  # It is set if another machine has this machine's ID.
         if not (skew or is_clone):
             return
         with suppress(StoreError):  # The next check tries again.
@@ -296,7 +296,7 @@ class Monitor:
                     await self._check_scheduler(report)
                     posted, _ = await self._host.registry.store.read(notices.PREFIX)
                     report.problems += notices.problems(posted)
-                if self._conflicts:
+                if self._conflicts:  # Only a member of a secure cluster has it.
                     report.problems += await self._conflicts.read(self._host.registry.store)
                     await self._check_backups(report)
         except (StoreError, TimeoutError) as error:
@@ -334,6 +334,7 @@ class Monitor:
         # The stored value wins, so editing fleet.conf has no effect, which is reported.
         declared = {**host.settings().metadata, **architecture.declared()}
         for key, value in declared.items():
+            # Skip a value that is empty, that is in effect, or that is the join token's.
             if not overrides or value in ("", own.metadata.get(key), from_token.get(key)):
                 continue
             if key not in changes.load(overrides).get("metadata", {}):

@@ -5,8 +5,8 @@
 2. It takes a target only if the target's serial is greater than the serial in its status. After a
    factory reset, the machine has no stored status, but etcd may still have a target from before.
    The machine copies that serial into its status, and so does not carry out the old target.
-3. It fetches the texts, and sets its status to `APPLYING`. That write fails if the leader has
-   changed the target in the meantime.
+3. It fetches the *texts*, which are the target's config files, and sets its status to `APPLYING`.
+   That write fails if the leader has changed the target in the meantime.
 4. A job of the config service applies the layers, checks the machine's health, and reverts if that
    is bad. The result becomes the status.
 
@@ -137,6 +137,7 @@ class Follower:
             # Skip any target from before a factory reset (step 2).
             self._update(Record(Status(self._target.serial)))
         await self._publish()
+        # An existing key may still be attached to an earlier lease, unless `is_live`.
         if not (is_live and self._live_key in in_etcd):
             await self._store.commit([Change(puts=((self._live_key, b""),), lease=lease)])
         self._announced.set()

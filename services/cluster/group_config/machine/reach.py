@@ -39,6 +39,7 @@ _TRIED = 3
 """How many machines or containers a test uses. One machine that gets through is enough."""
 _NAMESPACES = (Path("/run/netns"), Path("/run/docker/netns"))
 _ECHO_REQUEST = b"\x08\x00\xf7\xff\x00\x00\x00\x00"
+"""An ICMP ping: the type 8, the code 0, the checksum, and 0 as its ID and sequence number."""
 _DISCARD_PORT = 9
 
 

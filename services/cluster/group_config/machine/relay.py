@@ -75,6 +75,7 @@ async def _read(host: FeatureHost, names: Sequence[str]) -> Json:
         except ranges.DeniedError as error:
             results[name] = error.message
             continue
+        # The first successful read fixes the revision for all later ones.
         options.setdefault("revision", response["header"]["revision"])
         values = {ranges.decode(kv["key"]): kv.get("value", "") for kv in response.get("kvs", ())}
         if response.get("more"):
@@ -85,7 +86,5 @@ async def _read(host: FeatureHost, names: Sequence[str]) -> Json:
                 for key, value in values.items()
                 if ranges.covers(name, key)
             }
-    return {
-        "keys": results,
-        "is_member": False,
-    }  # Only `_probe` finds out whether this is a member.
+    # Only `_probe` finds out whether this is a member.
+    return {"keys": results, "is_member": False}
