@@ -29,6 +29,7 @@ _SYSTEM_PREFIXES = (
     "/coreos.com/updateengine/",
     "~etcd-v2/",
 )
+"""The keys of fleet 1.0, of flannel, of the reboot lock, and the metadata of etcd's v2 API."""
 _TOKEN_LIFETIME_S = 6 * 3600
 
 
@@ -91,11 +92,12 @@ class EtcdSteps:
         # Only the key range of this permission is used. It covers the records of the cluster's CA.
         own = permissions.under("WRITE", self._prefix + records.PREFIX)
         deleted = await self._etcd.call("kv/deleterange", _range(own.key, own.range_end))
-        if "deleted" in deleted:
+        if "deleted" in deleted:  # etcd omits this count if it is 0.
             removed.append(f"the keys under {own.key.decode()}")
         return {"removed": removed}
 
     async def store_token(self, token_id: str, digest: str, limit: int) -> None:
+        """Store a join token for up to `limit` workers. `digest` is the hash of its secret."""
         now = time.time()
         stored = records.JoinToken(digest, now, now + _TOKEN_LIFETIME_S, limit=limit)
         await self._store.commit([Change(puts=((records.TOKENS + token_id, stored.encode()),))])
@@ -104,6 +106,7 @@ class EtcdSteps:
         await self._store.commit([Change(deletes=(records.TOKENS + token_id,))])
 
     async def enable_auth(self) -> None:
+        """Stop workers from choosing their own config groups, and enable etcd's authentication."""
         await claims.deny_by_default(self._store)
         await self._auth.enable()
 
@@ -143,7 +146,8 @@ class EtcdSteps:
                 start = top[:-1] + b"0"  # Skip the whole directory: "0" follows "/".
             else:
                 start = top + b"\0"  # Go on with the next key.
-            # etcd's v2 API also stores a directory as a key, such as `/coreos.com` without a slash.
+            # Leave out the prefixes in `own`, and the keys that only stand for a directory above
+            # one. etcd's v2 API stores such keys, as in `/coreos.com` without a slash.
             if top not in own and not _is_above(top + b"/", own):
                 directories.append(top.decode(errors="backslashreplace"))
         return directories

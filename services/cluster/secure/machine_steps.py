@@ -184,6 +184,7 @@ async def _await_registration(own: Identity) -> None:
 
     async def attempt() -> None:
         with closing(GatewayClient(config.etcd)) as etcd:
+            # This raises an error until the user exists.
             await etcd.call("auth/user/get", {"name": MACHINE_PREFIX + machine_id})
             if len(await GatewayStore(etcd, config.etcd_key_prefix).get(keys)) < len(keys):
                 raise SecuringError(f"fleetd has not registered: see `journalctl -u {FLEET}`")

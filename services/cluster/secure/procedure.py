@@ -62,6 +62,8 @@ class Procedure:
     def prepare(self, survey: Survey) -> None:
         """Move every machine to TLS. Clients without a certificate still work afterwards."""
         members = self.seed.members
+        # Once a member has the CA, its fleetd creates the cluster's real users and records, which a
+        # repeated attempt must not delete.
         if not any(survey.machines[host].origin for host in members):
             for name in self._in_etcd("clear-reserved")["removed"]:
                 self.say(f"Removed {name}, which only a secure cluster may have")

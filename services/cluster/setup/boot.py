@@ -136,7 +136,7 @@ class Setup:
         """
 
         def configure_etcd(variables: Mapping[str, str]) -> None:
-            probe_server.stop()
+            probe_server.stop()  # It listens on etcd's peer port.
             system.admit_etcd(variables)
 
         own = identity.load(self.paths)
@@ -201,7 +201,7 @@ class Setup:
     def _change_role(self, own: Identity) -> Identity:
         wanted = markers.WANTED_ROLE.get(self.paths)
         try:
-            if wanted == "worker":
+            if wanted == "worker":  # On a worker, this finishes a demotion that was interrupted.
                 own = roles.demote(own, read_machine_id())
                 system.restart(system.FLEET)
                 log.info("this machine is now a worker of the cluster %s", own.name)
@@ -242,7 +242,7 @@ class Setup:
         system.end_admission()
         replace(identity.load(paths) or own, members=voters).save()
         markers.JOINING.clear(paths)
-        if stage == Stage.AGAIN:
+        if stage == Stage.AGAIN:  # fleetd may have been running with the earlier identity.
             system.restart(system.FLEET)
         return True
 

@@ -49,7 +49,8 @@ unset cluster_dir cluster_members
 """The whole file.
 
 Not every shell tells a sourced file its path, and the directory may have been moved. So the loop
-tries the likely directories for an `env` that contains `marker`. This file does, in that very loop.
+tries the likely directories for an `env` that contains `marker`, the start of the CA's fingerprint.
+This file contains it in the loop's own `grep` command, and so finds itself.
 """
 _LIST_COMMENT = "# `fleetctl member refresh` updates this list."
 _DISCOVERED = """\
@@ -66,6 +67,8 @@ cluster_members=${{cluster_members:-no-member-known.invalid}}"""
 The answer is saved in the file `members`, which is also used while the service is down.
 `.discovered` keeps the last answer, and `members` is overwritten only when the answer changes. So
 the user's own edit of `members` lasts until then.
+
+The URL is a credential, so curl reads it from standard input and not from its command line.
 """
 _ASSIGNMENT = "cluster_members="
 _FIRST_OF_DISCOVERY = "cluster_members=$(echo "

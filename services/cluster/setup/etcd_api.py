@@ -32,6 +32,7 @@ _PROXY_DELAY_S = 0.5
 _ACTIVE_PEER = re.compile(
     rb'^etcd_network_active_peers{.*Remote="([0-9a-f]+)".*} 1(?:\.0)?$', re.MULTILINE
 )
+"""A line of etcd's metrics for a peer that is connected. The group is its ID, in hexadecimal."""
 
 
 class MembershipError(StrakeError):

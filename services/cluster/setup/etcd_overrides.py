@@ -32,6 +32,7 @@ cluster, because it cannot pass its clients' certificates on.
 
 _LISTENERS = {"ETCD_LISTEN_CLIENT_URLS": CLIENT_PORT, "ETCD_LISTEN_PEER_URLS": PEER_PORT}
 _PLAIN_HTTP = "ETCD_LISTEN_CLIENT_HTTP_URLS"
+"""Further URLs for clients. `final` empties it, so that the old config cannot open a port there."""
 
 
 def final(secure: Mapping[str, str]) -> dict[str, str]:

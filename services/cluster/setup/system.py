@@ -76,7 +76,7 @@ def start_etcd() -> None:
 
 
 def is_up_or_starting(unit: str) -> bool:
-    """Raises ProgramError."""
+    """Return whether a unit is active, is activating, or has a queued job. Raises ProgramError."""
     state = systemctl.show([unit], ("ActiveState", "Job")).get(unit, {})
     return state.get("ActiveState") in ("active", "activating") or bool(state.get("Job"))
 
@@ -114,7 +114,7 @@ def admit_etcd(variables: Mapping[str, str]) -> None:
 
 
 def end_admission() -> None:
-    """Raises OSError."""
+    """Withdraw the permission to start without data that `admit_etcd` gave. Raises OSError."""
     _ADMITTED.unlink(missing_ok=True)
 
 
