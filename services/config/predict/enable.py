@@ -16,7 +16,10 @@ _LINK = Node("link", 0o777)
 
 
 def run(argv: Sequence[str], machine: Simulation) -> Iterator[tuple[str, str]]:
-    """Apply a systemctl command, and yield each unit for which it would fail, with the reason."""
+    """Apply a systemctl command, and yield each unit for which it would fail, with the reason.
+
+    `start` and `restart` change nothing. They are only checked, and only without --no-block.
+    """
     verb, *names = [word for word in argv[1:] if not word.startswith("--")] or [""]
     units = UnitFiles(machine, "user" if "--global" in argv else "system")
     in_etc, in_run = units.directories[:2]
@@ -62,6 +65,7 @@ def _enable(name: str, units: UnitFiles, directory: str, seen: set[str]) -> None
         return
     seen.add(real)
     path = _checked_path(name, real, units)
+    # A template, such as getty@.service, is enabled as its default instance.
     if "@." in real and (default := install_values(real, "DefaultInstance", units)):
         real = real.replace("@.", f"@{default[-1]}.")
     for link in _links(real, units):
@@ -84,6 +88,7 @@ def _checked_path(name: str, real: str, units: UnitFiles) -> str:
     machine = units.machine
     if units.is_masked(name):
         raise ValueError("it is masked or empty")
+    # A unit can be enabled by an alias only if that alias comes with the image.
     if real != name and not units.path(name).startswith("/usr/"):
         raise ValueError(f"it is an alias: enable {real}")
     path = units.path(real)

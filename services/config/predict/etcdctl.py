@@ -16,7 +16,9 @@ _FOR_ALL_UNITS = re.compile(
     rf"|^[^#\n]*{etcdctl_hint.VARIABLE}.*/etc/environment",
     re.MULTILINE,
 )
+"""A line that sets `ETCDCTL_API` for the whole machine, so that no unit needs the hint."""
 _SHARED_DROP_IN = re.compile(r"/systemd/system/(?:[^/]*-\.)?service\.d/")
+"""A drop-in directory that applies to many units, such as service.d or app-.service.d."""
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:

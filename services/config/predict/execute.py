@@ -54,6 +54,7 @@ def _failure_of(step: Step, error: OSError | ValueError) -> Failure:
     reason = (error.strerror or "") if isinstance(error, OSError) else str(error)
     action = f"write {step.path}" if isinstance(step, Write) else str(step)
     text = f"cannot {action}: {reason[:1].lower()}{reason[1:]}"
+    # The step's line in the config is found by its path. `SetHostname` has none.
     return Failure(Notice(text, (getattr(step, "path", "hostname"),), Level.ERROR))
 
 

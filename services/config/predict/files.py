@@ -111,6 +111,7 @@ _DAEMON_USERS = {
     "/etc/systemd/resolved.conf": "systemd-resolve",
     "/etc/systemd/timesyncd.conf": "systemd-timesync",
 }
+"""The settings that a daemon reads without root's rights, each with the daemon's user."""
 _SECRET = re.compile(
     r"""^[ \t]*(Environment=(?:.*[ "'])??|)((?:FLEET|LOCKSMITHD|FLANNELD)_ETCD_PASSWORD"""
     r"""|etcd_password|UPDATE_SERVER_TOKEN|DOWNLOAD_PASSWORD|PrivateKey|PresharedKey)"""

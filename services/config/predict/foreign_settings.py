@@ -38,7 +38,9 @@ _PLACES = {
     ),
     r"/etc/udev/hwdb\.d/.*": "there is no hardware database: use /etc/udev/rules.d",
 }
+"""Patterns of paths that nothing in the image reads, each with the reason or an alternative."""
 _UNIT_SETTINGS = re.compile(r"/etc/(?:sysconfig|conf\.d)/([^/]+)")
+"""The environment file of a service on other systems: /etc/sysconfig/NAME for NAME.service."""
 _PAM_SETTINGS = re.compile(
     r"/etc/security/(access|faillock|namespace|pwhistory|time)\.(?:conf|d/.*)"
 )
@@ -48,7 +50,7 @@ _INCLUDE = re.compile(r'^[ \t]*include[ \t]+"([^"\n]+)"', re.MULTILINE)
 def why_unread(path: str, setup: ProvisionedMachine) -> str:
     """Return why a file of the config has no effect, or ""."""
     if path == _FEDORA_FIREWALL and _FIREWALL not in setup.intent.paths:
-        return ""
+        return ""  # nftables.service reads Fedora's file, unless /etc/nftables.conf is changed.
     if pam := _PAM_SETTINGS.fullmatch(path):
         module = f"pam_{pam[1]}.so"
         return "" if module in setup.everything else f"add {module} to the files in /etc/pam.d"
@@ -66,6 +68,7 @@ def _why_misplaced(path: str, setup: ProvisionedMachine) -> str:
             return "" if _is_named(path, setup) else reason
     if (found := _UNIT_SETTINGS.fullmatch(path)) and not _is_named(path, setup):
         unit = f"{found[1]}.service"
+        # Only a unit that comes from an extension might read the file.
         if setup.units.path(unit) or not setup.extension_may_have(unit):
             return "no unit of the image reads this directory: use a drop-in"
     return ""

@@ -9,12 +9,12 @@ from services.config.machine import Node, Volume
 from services.config.predict.simulation import LowerLayer
 
 _OWN = ("/run/strake/", "/state/")
-"""These describe how the installer's machine has booted and where it keeps its state."""
+"""The boot records and the state of the installer's machine, which a new installation lacks."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewInstallation:
-    """It has the release and the additional disks of `installer`, but another system disk."""
+    """A machine with the release and the additional disks of `installer`, but a new system disk."""
 
     installer: LowerLayer
 

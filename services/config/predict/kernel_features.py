@@ -26,7 +26,7 @@ BUILT_IN = {
     "wireguard": "WIREGUARD",
     "zram": "ZRAM",
 }
-"""The modules that configs often load and that the default kernel has, with their options."""
+"""Common modules that are built into the default kernel, each with its Kconfig option."""
 _SETS_COMPRESSOR = re.compile(r"compression-algorithm|comp_algorithm|\bzramctl\b")
 _COMPRESSOR = re.compile(r"\b(?:842|deflate|lz4hc|lz4|lzo-rle|lzo|zstd)\b")
 _COMMENT = re.compile(r"^[ \t]*[#;].*", re.MULTILINE)
@@ -48,6 +48,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def check_modprobe(path: str, arguments: str, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield a note unless all modules of a `modprobe` command are known to be there."""
+    # The modules are the words that are neither options, such as -a, nor parameters, such as a=1.
     if _unknown_modules(re.findall(r"(?<=\s)\w[\w-]*+(?!=)", arguments), setup):
         note = f"{path or 'the script'}: not checked: modprobe fails unless the feature is built in"
         yield about_file(path, note, "modprobe", Level.INFO)
@@ -55,7 +56,7 @@ def check_modprobe(path: str, arguments: str, setup: ProvisionedMachine) -> Iter
 
 def _unknown_modules(names: list[str], setup: ProvisionedMachine) -> list[str]:
     if setup.machine.listdir("/usr/lib/modules"):
-        return []
+        return []  # This kernel has loadable modules, and their names are not checked.
     return [name for name in names if name.replace("-", "_") not in BUILT_IN]
 
 

@@ -21,6 +21,7 @@ _FIELD_COUNTS = {
     "sk-ssh-ed25519@openssh.com": 3,
     "sk-ecdsa-sha2-nistp256@openssh.com": 4,
 }
+"""The key types that sshd accepts, each with the number of fields in its base64-encoded blob."""
 _ED25519_BYTES = 32
 _MIN_RSA_BITS = 1024
 
@@ -51,6 +52,7 @@ def problem(line: str) -> str:
         return "is a certificate: list its CA's key with the option cert-authority"
     if kind not in _FIELD_COUNTS:
         return f"has the unknown type {kind}"
+    # Drop the quoted values, which may contain commas: `from="a,b",no-pty` has two options.
     names = re.sub(r'="(?:[^"\\]|\\.)*"', "", options).lower().split(",") if options else []
     has_unknown_option = any(name.removeprefix("no-") not in _KNOWN_OPTIONS for name in names)
     if has_unknown_option or not _OPTIONS.fullmatch(options):

@@ -26,10 +26,14 @@ _MAX_USERS = 500
 _FIRST_REGULAR_UID = 1000
 _DAY_S = 86400
 _ADMINISTRATORS = ("admin", "admins", "sudoers", "sudoer")
+"""Group names with which a config probably means the group sudo."""
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Yield the problems of the config's users, and of the default user."""
+    """Yield the problems of the config's users, and of those whose ~/.ssh the config writes to.
+
+    The default user is also checked if no other user has a key, as it is then the only way in.
+    """
     config = SshdConfig(setup.machine)
     users = setup.machine.accounts.users
     homes = {path.partition("/.ssh/")[0] for path in setup.intent.paths if "/.ssh/" in path}
@@ -88,7 +92,9 @@ class _Login:
         command = self.config.value("authorizedkeyscommand", "none", self.user)
         return (
             self.user.name in (DEFAULT_USER, *self.setup.intent.imported_keys)
+            # A key file has content but no text, as it has if it is yet to be downloaded.
             or any(machine.content(path) and not machine.text(path) for path in self._paths())
+            # This process may not read a place where keys could be.
             or any(path.startswith((self.user.home, "/var/lib")) for path in machine.denied)
             or self.config.first("trustedusercakeys", self.user) is not None
             or not command.startswith((_KEYS_COMMAND, "none"))
@@ -104,6 +110,7 @@ class _Login:
         return [path if path.startswith("/") else f"{user.home}/{path}" for path in paths]
 
     def _stored_paths(self) -> list[str]:
+        """Return the files in which the system stores the keys from the config and the platform."""
         machine = self.setup.machine
         stores = [f"{KEYS}/{store}" for store in machine.listdir(KEYS)]
         paths = [f"{directory}/{self.user.name}" for directory in (*stores, "/run/strake/ssh")]
@@ -134,6 +141,7 @@ class _Login:
                 continue
             shown = "" if "PRIVATE KEY" in line else f' "{line[:40]}…"'
             text = f"{self.user.name} cannot log in with the SSH key{shown}{where}: it {reason}"
+            # The line in the config is found by the file's path, or by the key's base64 text.
             yield Notice(text, (path if where else "", *line.split()[1:2]))
 
     def _unread_key_files(self) -> Iterator[Notice]:
@@ -189,6 +197,7 @@ class _Login:
         )
         if is_for_service and not self._paths():
             return
+        # Locking puts "!" before the hash, which begins with "$".
         password = "a locked password" if user.password.startswith("!$") else "no password"
         key = "no valid SSH key" if self._paths() else "no SSH key"
         text = f"{user.name} cannot log in: it has {key} and {password}"
@@ -198,6 +207,7 @@ class _Login:
             yield Notice(text, (user.name,), Level.INFO)
 
     def _owners(self) -> set[str]:
+        """Return the owners of the config's files. Such an account may exist only to own them."""
         machine = self.setup.machine
         intent = self.setup.intent
         nodes = (machine.node(path) for path in (*intent.paths, *intent.directories))
@@ -244,6 +254,7 @@ class _Login:
         config = self.config
         user = self.user
         groups = list(self.setup.machine.accounts.groups_of(user))
+        # A pattern USER@HOST depends on the client, so it is taken to allow, but never to deny.
         for kind, names in (("users", [user.name]), ("groups", groups)):
             for setting in config.all(f"deny{kind}", user):
                 if matches(names, [word for word in setting.words if "@" not in word]):
@@ -293,7 +304,7 @@ class _Login:
             "pubkeyacceptedkeytypes", user
         )
         types = {keys.key_type(line) for line in self.keys()}
-        if "ssh-rsa" in types:
+        if "ssh-rsa" in types:  # The setting lists signature algorithms, and RSA keys have three.
             types |= {"rsa-sha2-256", "rsa-sha2-512"}
         if accepted and types and not allows(accepted, *types):
             return f"{accepted} excludes all of its keys"

@@ -51,6 +51,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _absent_interfaces(path: str, text: str, present: set[str]) -> Iterator[Notice]:
+    """Report the interfaces of a profile that the machine lacks, except for positional names."""
     for name in re.findall(r"(?m)^interface-name=(?!eth\d)(\S+)", text):
         if name not in present:
             yield about_file(path, f"{path}: this machine has no interface {name}", name)
@@ -84,6 +85,7 @@ def _positional_names(
                 f"{path}: the machine replaces Name={rule.value} with a MAC address, counting its "
                 "interfaces in the kernel's order; if it has several, give the address yourself"
             )
+            # These two mean the right interface on a machine that has only one.
             level = Level.INFO if rule.value in ("eth0", "eth*") else Level.WARNING
             yield about_file(path, message, name, level)
         else:

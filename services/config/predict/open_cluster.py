@@ -11,6 +11,7 @@ from services.config.predict.setup import ProvisionedMachine
 from services.lib.machine import identity
 
 _SECURE = tuple(map(str, (identity.MEMBER_SEED, identity.WORKER_SEED, identity.PATHS.settings)))
+"""A machine that has any of these files belongs to a secure cluster, or will join one."""
 _URL = re.compile(r"(https?)://(\[[^\]]*\]|[^:/,\s\"']*)")
 _LOOPBACK = re.compile(r"localhost|127\.[\d.]+|\[::1\]")
 _FLAG = re.compile(r"\s--?([a-z-]+)(?:[= ]+(?!-)(\S+))?")
@@ -23,6 +24,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         return
     etcd = _settings("etcd.service", "ETCD_", setup)
     fleet = _settings("fleet.service", "FLEET_", setup)
+    # If fleet logs in to etcd, assume that etcd requires a password from all its clients.
     has_password = "ETCD_USERNAME" in (fleet or {})
     for name, side in (("LISTEN_CLIENT_URLS", ""), ("ADDR", ""), ("LISTEN_PEER_URLS", "PEER_")):
         if etcd and _is_open(etcd, name, side, has_password=has_password):
@@ -55,7 +57,11 @@ def _is_open(etcd: Mapping[str, str], name: str, side: str, has_password: bool) 
 
 
 def _settings(unit: str, prefix: str, setup: ProvisionedMachine) -> dict[str, str] | None:
-    """Return a service's settings without their prefix, or None if the config does not run it."""
+    """Return a service's settings without their prefix, or None if the config does not run it.
+
+    Both `ETCD_CA_FILE=x` and the flag `--ca-file x` give {"CA_FILE": "x"}. The config may start the
+    service by its socket, or by another name, such as etcd2.service or etcd-member.service.
+    """
     stem = unit.removesuffix(".service")
     intent = setup.intent
     names = {unit, f"{stem}.socket", f"{stem}2.service", f"{stem}-member.service"}

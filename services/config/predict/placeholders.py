@@ -25,10 +25,12 @@ _ALWAYS = re.compile(
     |\b(?:CHANGE_?ME|REPLACE_?ME)\b""",
     re.VERBOSE,
 )
+"""A placeholder in any kind of file, like `{{ name }}`, `@@NAME@@`, `<your key>` or CHANGEME."""
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
 _ADDRESS = re.compile(
     rf"(?<!\\)\$({'|'.join(NAMES)})\b|(?<![$\w])\{{(?:(?:PRIVATE|PUBLIC)_IPV[46]|HOSTNAME)\}}"
 )
+"""An address variable: `$private_ipv4`, whose name is group 1, or `{PRIVATE_IPV4}`."""
 _TEMPLATE_FILE = re.compile(r"\.(?:tmpl|tpl|template|j2|jinja2?|erb|hbs|in|html?)$|/templates?/")
 _OWN_SYNTAX = re.compile(
     r"--format|--template|\binspect\b|\B-f\b|go-template|\b(?:sed|envsubst|awk)\b|\btag\W{1,4}\{\{"
@@ -49,6 +51,7 @@ _HAS_CODE = re.compile(r"\b(?:ba)?sh\b[\"',\s-]*c\b|#!/|\bTemplate\(|os\.system|
 _ENVIRONMENT_FILE = re.compile(r"\.env$")
 """A shell that reads such a file expands the variables of its environment."""
 _DECLARED = re.compile(r"""\bname=["'](\w+)["']|<(\w+)>""")
+"""A property that an XML file declares, by `name="NAME"` or by `<NAME>`."""
 _CONFD_SOURCE = re.compile(r"\{\{-?\s*\.src\s*-?\}\}")
 """confd fills this into the commands of a template resource."""
 _UNIT_DIRECTORIES = ("/etc/systemd/system/", "/run/systemd/system/")
@@ -59,6 +62,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the first placeholder of each file."""
     # The config may fill in a file or a placeholder itself, if a line with sed or envsubst has it.
     filling_lines = "\n".join(_FILLS_IN.findall(setup.everything))[:100_000]
+    # A name that the config assigns anywhere is taken for a real variable.
     defined = set(re.findall(r"\b(\w+)=", setup.everything))
     for path, text in setup.texts.items():
         if _TEMPLATE_FILE.search(path) or path in filling_lines:
@@ -120,6 +124,7 @@ def _in_unit(text: str, defined: set[str]) -> str:
 
 
 def _placeholder(line: str, expands: bool, defined: set[str]) -> str:
+    """Return a placeholder in a line, or "". `expands` says that `${NAME}` is normal syntax."""
     match = _ALWAYS.search(line)
     if match and not _OWN_SYNTAX.search(line):
         return match[0]

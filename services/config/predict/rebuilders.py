@@ -1,7 +1,8 @@
 """Finds a policy for rebuilders that would keep the machine from ever updating, or is ignored.
 
 A *rebuilder* builds a release independently, and signs that it got the same files. The policy says
-how many of the rebuilders whose keys the machine has must have done so before it updates.
+how many of the rebuilders whose keys the machine has must have done so before it updates. That
+number is the setting `KEY` (UPDATE_REBUILDERS) in update.conf. The keys are files in `DIRECTORY`.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         text = f"the machine will install no update: {error.message}; {error.hint}"
         yield about_file(path, text, "" if path in paths else KEY)
         return
+    # Keys without the setting are reported, unless a download or a script may yet provide it.
     is_known = UNKNOWN not in machine.content(_UPDATE_CONF)
     if paths and value is None and is_known and KEY not in setup.everything:
         yield about_file(paths[0], f"{paths[0]} has no effect: set {KEY} in {_UPDATE_CONF}")
@@ -64,7 +66,10 @@ def _value(settings: str) -> str | None:
 
 
 def _key_text(setup: ProvisionedMachine, path: str) -> str | None:
-    """Return the text of a key file, or None if it is downloaded. Raises RebuilderPolicyError."""
+    """Return the text of a key file, or None if a download or a script provides it later.
+
+    Anything but a file gives "", which is not a valid key. Raises RebuilderPolicyError.
+    """
     node = setup.machine.stat(path)
     if node is None or node.kind != "file":
         return None if setup.may_create(path) else ""

@@ -26,12 +26,14 @@ _LISTED = re.compile(
     )""",
     re.VERBOSE,
 )
+"""The paths that get an entry in the inventory."""
 _RECORDED = re.compile(
     r"""/etc/(?:environment|fstab|g?shadow|group|hosts|login\.defs|nsswitch\.conf|passwd
         |ssh/sshd_config(?:\.d/.*)?|sudoers(?:\.d/.*)?)
     |/usr/lib/(?:strake/sshd_config|systemd/system/ssh\.socket(?:\.d/.*)?|sysusers\.d/.*)""",
     re.VERBOSE,
 )
+"""The files whose text is stored too, without comments and blank lines."""
 _UNIT = re.compile(r"/(?:etc|usr/lib)/systemd/(?:system|user)/.*")
 _TMPFILES = re.compile(r"/usr/lib/tmpfiles\.d/[^/]+\.conf")
 _VOLATILE = ("/boot", "/dev", "/oem", "/proc", "/run", "/state", "/sys", "/tmp")
@@ -141,12 +143,13 @@ def _relevant(path: str, data: bytes) -> bytes | None:
         return " ".join(sorted(directives.extract(data))).encode()
     if _RECORDED.fullmatch(path):
         lines = [line for line in data.decode().splitlines() if line.strip() and line[0] != "#"]
-        if path == "/etc/shadow":  # the date of the last change is the date of the build
+        # The day of a password's last change is that of the build, so it is replaced by day 1.
+        if path == "/etc/shadow":
             lines = [re.sub(r"^([^:]*:[^:]*):[1-9]\d*", r"\1:1", line) for line in lines]
         return _lines(lines)
     if _UNIT.fullmatch(path) and data:
-        install = unit_file.entries(data.decode(errors="replace"))
-        return _lines(entry.line for entry in install if entry.section == "Install") or None
+        entries = unit_file.entries(data.decode(errors="replace"))
+        return _lines(entry.line for entry in entries if entry.section == "Install") or None
     return None if data else b""  # that a file is empty is always recorded
 
 

@@ -10,6 +10,7 @@ from services.config.predict.setup import ProvisionedMachine
 
 _EDITS = re.compile(r"\bsed [^\n]*|(?:>> ?|\btee -a )/etc/ssh/sshd_config(?![.\w])")
 _IN_PLACE = re.compile(r"^(?!sed)| -\w*i| --in-place")
+"""Picks out the matches of `_EDITS` that change a file: all but `sed` without -i."""
 _THE_SAME_EVERYWHERE = ("/etc/environment", "/etc/fstab", "/etc/hostname", "/etc/hosts")
 _STARTS = re.compile(
     r"\bsystemctl (?:--(?!user)\S+ )*(?:start|restart|reload|enable) (?:--\S+ )*"
@@ -44,6 +45,7 @@ def _problems(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]
 
 
 def _futile_edits(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
+    """Yield the edits of the image's files in /etc, whose lines differ from another system's."""
     machine = setup.machine
     for edit in filter(_IN_PLACE.search, _EDITS.findall(code)):
         for file in re.findall(r"(?<=[ >\"])/etc/[\w./-]+", edit):
@@ -65,6 +67,7 @@ def _wrong_paths(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, st
 def _missing_units(code: str, setup: ProvisionedMachine) -> Iterator[tuple[str, str]]:
     for name in _STARTS.findall(code):
         unit = name if "." in name else f"{name}.service"
+        # A script that reloads systemd, or that has the unit's path, may write the unit itself.
         is_written = "daemon-reload" in setup.words or f"/{unit}" in setup.everything
         if not (setup.units.exists(unit) or is_written or setup.extension_may_have(unit)):
             yield name, f"{unit} does not exist on this system"

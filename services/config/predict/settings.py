@@ -22,6 +22,7 @@ Values = Mapping[str, str]
 _HOST_PORT = re.compile(r"(?:https?://)?(?:[\w.-]+|\[[\w:.]+\]):\d{1,5}")
 _ADDRESS_VARIABLE = re.compile(r"\$(?:private|public)_ipv([46])")
 _UNEXPANDED = re.compile(r"\$|\{|%[a-zA-Z%]|<")
+"""A variable, specifier or placeholder. A value that has one is not final, and is not judged."""
 
 
 def _is_ip(text: str) -> bool:
@@ -42,7 +43,7 @@ def _check_unit(unit: str, prefix: str, setup: ProvisionedMachine) -> Iterator[N
     values = {k: v for k, v in environment(unit, setup).items() if k.startswith(prefix) and v}
     starts = setup.units.values(unit, "Service", "ExecStart")
     if any(not re.match(r"\S*(?:etcd|fleet)", command) for command in starts):
-        return
+        return  # so can a drop-in that replaces the command
     has_flags = any(" -" in command for command in starts)
     for name, reason in problems(values, has_flags=has_flags):
         yield Notice(f"{unit} does not start: {reason}", clues(name))
@@ -76,6 +77,7 @@ def _obstacle_for_etcd(path: str, setup: ProvisionedMachine) -> str:
     users = setup.units.values("etcd.service", "Service", "User")
     runs_as_etcd = not users or users[-1] == "etcd"
     obstacle = machine.obstacle(user, path, os.R_OK) if machine.stat(path) else ""
+    # `may_create` finds any word of the config's scripts. One that runs chown may grant access.
     return obstacle if obstacle and runs_as_etcd and not setup.may_create("chown") else ""
 
 

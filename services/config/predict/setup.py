@@ -25,7 +25,9 @@ _USE = re.compile(
 )
 """Text that needs something to exist, and so does not create it."""
 _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|\bunzip\s")
+"""A command that can create any file: a pipe into a shell, or the unpacking of an archive."""
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
+"""The names in a list of extensions that all mean the docker extension."""
 _FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
 _FROM_KUBERNETES = re.compile(r"containerd.*|conntrack|ctr|ethtool|kubelet\.service|runc")
 _NEVER_IN_EXTENSIONS = re.compile(
@@ -33,6 +35,7 @@ _NEVER_IN_EXTENSIONS = re.compile(
 )
 """The parts of another system's base, which nobody ships as an extension."""
 _BUILT_IN = frozenset({"podman", "python"})
+"""Extensions that a config may list, but whose programs are part of the image."""
 _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.*")
 
 
@@ -52,7 +55,7 @@ class ProvisionedMachine:
         self.scripts = scripts[:_MAX_TEXTS]
         self.units = UnitFiles(machine)
         self.assumed: set[str] = set()
-        """What the checks have missed, but an unknown extension or an installer may provide."""
+        """The names that the machine lacks, but an unknown extension or installer may provide."""
 
     @cached_property
     def texts(self) -> dict[str, str]:
@@ -97,6 +100,7 @@ class ProvisionedMachine:
 
     @cached_property
     def _runs_installer(self) -> bool:
+        """Whether the config has an `_INSTALLER` command, or downloads an executable .sh file."""
         nodes = ((path, self.machine.node(path)) for path in self.intent.paths)
         programs = (p for p, node in nodes if node and node.mode & 0o100 and p.endswith(".sh"))
         downloaded = any(UNKNOWN in self.machine.content(path) for path in programs)
@@ -120,9 +124,10 @@ class ProvisionedMachine:
         real = self.machine.resolve(path)
         if self.machine.is_read_only(real):
             return not self.extension_may_have(real.rpartition("/")[2])
-        on_disk = any(str(parent) in self._mount_points for parent in PurePosixPath(real).parents)
-        if on_disk or self.may_create(path):
+        on_mount = any(str(parent) in self._mount_points for parent in PurePosixPath(real).parents)
+        if on_mount or self.may_create(path):
             return False
+        # /opt and /usr/local are writable and resolve into /var, but an extension may add to them.
         if self.has_unknown_extension and real.startswith(("/var/opt/", "/var/local/")):
             return not self.extension_may_have(real.rpartition("/")[2])
         return True

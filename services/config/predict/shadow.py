@@ -43,6 +43,7 @@ def run(argv: Sequence[str], stdin: str, machine: Simulation) -> None:
     """Apply a command in `PROGRAMS`. Raises ConfigError if it would fail."""
     if argv[0] == "chpasswd":
         name, _, secret = stdin.removesuffix("\n").partition(":")
+        # "$hash" stands in for the hash that chpasswd would compute from a plain password.
         argv = ("usermod", "--password", secret if "--encrypted" in argv else "$hash", name)
     program, *words, name = argv
     action, kind, function = _PROGRAMS[program]

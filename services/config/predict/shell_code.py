@@ -34,7 +34,10 @@ _IN_CONTAINER = re.compile(
     r"|^(?:Exec|Health\w+|Environment)=.*",
     re.MULTILINE,
 )
-"""The commands that run in a container, which has programs of its own."""
+"""The commands that run in a container, which has programs of its own.
+
+These are the arguments of `docker run` and the like, and the settings of a Quadlet file.
+"""
 _QUOTED_WORD = re.compile(r"'([\w./-]+)'")
 _WRITABLE_DIRECTORIES = ("/usr/local/bin", "/usr/local/sbin", "/opt/bin")
 _DIRECTORIES = ("/usr/bin", "/usr/sbin", *_WRITABLE_DIRECTORIES)
@@ -53,6 +56,7 @@ _PROGRAMS = {
     "strace tcpdump traceroute uuidgen xfs_growfs "
     "parted sgdisk skopeo socat unzip xz zstd": _ELSEWHERE,
 }
+"""The well-known programs that the image may lack, in groups that get the same advice."""
 _ADVICE = {name: advice for names, advice in _PROGRAMS.items() for name in names.split()}
 _LAYERING = ("install", "uninstall", "remove", "override", "apply-live", "ex", "usroverlay")
 _ENGINE_ONLY = ("swarm", "service", "stack", "node", "config", "plugin", "trust")
@@ -69,6 +73,7 @@ _BASH_ONLY = re.compile(
 )
 """Syntax that bash has and dash lacks, such as `[[`, `<<<`, `{a,b}` and `source`."""
 _RUN_BY_BASH = re.compile(r"""\bbash -\w*c +(?:'[^']*+'|"[^"]*+")|\bexec \S*bash "?\$0[\s\S]*""")
+"""The argument of `bash -c`, or the rest of a script after `exec bash "$0"`."""
 _GAWK_ONLY = re.compile(r"\b(?:gensub|asorti?|patsplit|strtonum)\(|\b(?:FPAT|IGNORECASE)\b")
 _FEDORA_BUNDLE = re.compile(
     r"(?<![:\w])/etc/(?:(?:pki/tls|ssl)/certs/ca-bundle\.crt|pki/tls/cert\.pem"
@@ -93,6 +98,7 @@ _TAR_HELPERS = {
     "bzip2": r" -?[ctxvf]*j[ctxvf]*\b|--bzip2|\.t?bz2\b",
     "zstd": r"--zstd|\.t?zst\b",
 }
+"""The decompressors that tar runs, each with the options and suffixes that call for it."""
 
 
 def check(setup: ProvisionedMachine) -> Iterator[Notice]:
@@ -107,6 +113,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def _check_commands(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
     where = path or "the script"
+    # Join continued lines, and unquote single words, so that 'wget' is found like wget.
     code = _QUOTED_WORD.sub(r"\1", text.replace("\\\n", " "))
     code = _IN_CONTAINER.sub("", code)
     for command in _COMMAND.finditer(code):
@@ -137,9 +144,11 @@ def _bash_syntax_in_sh(path: str, code: str, setup: ProvisionedMachine) -> Itera
 def _unknown_programs(path: str, code: str, setup: ProvisionedMachine) -> list[str]:
     """Return the words that look like commands, and that are neither programs nor functions."""
     if path and not _SHELL_SCRIPT.match(setup.texts[path]):
+        # In a file that is no shell script, only the `sh -c` commands of a unit are shell code.
         code = "\n".join(re.findall(r"""(?m)^Exec\w+=\S*sh -\w*c +["'](.*)["']""", code))
     # `name() {` becomes `name=;`, so that the name is no command, but the body begins with one.
     code = _HERE_DOCUMENT.sub("", code).replace("() {", "=;")
+    # Collect the programs in `$(…)` now, because the next step blanks out quoted text.
     substitutions = re.findall(r"\$\(([a-z][\w.-]*+)[ )]", code)
     code = re.sub(r"(?m)^[^()\n]*\)|=\([^()]*\)", "", _NO_CODE.sub("_", code))  # cases and arrays
     words = {command["program"] for command in _COMMAND.finditer(code)}.union(substitutions)

@@ -68,14 +68,18 @@ class Simulation:
     def __init__(self, base: LowerLayer) -> None:
         self._base = base
         self._nodes: dict[str, Node | None] = {}
+        """The changes, and the cached answers of `base`, by real path. None means no such file."""
         self._data: dict[str, bytes] = {}
         self._children: dict[str, set[str]] = {}
+        """The names that were changed in each directory, including those that were removed."""
         self._base_children: dict[str, list[str]] = {}
         self._resolved: dict[str, str] = {}
+        """A cache of the real paths of directories. It is cleared when a symlink changes."""
         self._removed: list[str] = []
         self.denied: set[str] = set()
         """The paths that this process may not read. A prediction about them is a guess."""
         self.mounts: list[str] = []
+        """The mount points that the config's steps have added to `_WRITABLE`."""
         self.accounts = self._read_accounts()
 
     def node(self, path: str) -> Node | None:
