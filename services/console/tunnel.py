@@ -165,7 +165,10 @@ def connected(machine: SshTarget, port: int = 0) -> Iterator[Tunnel]:
 
 
 def _parse(name: str, output: bytes) -> tuple[str, str]:
-    """Return the path of a login link and the console's address. A shell may have printed first."""
+    """Return the path of a login link and the console's address.
+
+    They are in a flat JSON object at the end of the output. A shell may have printed text first.
+    """
     try:
         report = json.loads(output[output.rindex(b"{") :])
         if _PATH.fullmatch(report["path"]) and _ADDRESS.fullmatch(report["local"]):

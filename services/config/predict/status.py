@@ -113,6 +113,7 @@ def unit_problem(state: Mapping[str, str], now: float) -> str:
     if state.get("LoadState") in ("bad-setting", "error"):
         return "has an invalid unit file"
     if state.get("ActiveState") == "failed":
+        # The status is that of the main process. If it is 0, another command of the unit failed.
         return f"has failed ({cause.replace('exit status 0', 'a command failed')})"
     count = f"{counted(restarts, 'restart')} so far"
     if state.get("SubState", "").startswith("auto-restart"):

@@ -24,7 +24,9 @@ _COMMAND = re.compile(
     (?:(?:[/^]|sudoedit\b).*|list|(?!{_TAGS}$)[A-Z][A-Z0-9_]*)""",
     re.VERBOSE,
 )
+"""One of a rule's commands, such as `(root) NOPASSWD: /usr/bin/podman`, or an alias like ALL."""
 _COMMA = re.compile(r"(?<!\\),(?![^()]*\))")
+"""A comma between commands. It is neither escaped nor in parentheses, as in `(ann, bob)`."""
 _DEFAULTS = re.compile(rf"Defaults(?:(?P<scope>[:@!>])\s*(?P<names>{_LIST}))?\s+(?P<flags>\S.*)")
 """A line such as `Defaults:ann !authenticate`, in which the scope `:` selects users."""
 _OTHER = re.compile(r"(?:User|Runas|Host|Cmnd|Cmd)_Alias\s+[A-Z][A-Z0-9_]*\s*=.+|[@#]include.*")
@@ -53,6 +55,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             else:
                 shown = text[:80]
                 yield about_file(path, f'sudo rejects "{shown}" in {path}: syntax error', shown)
+    # A file that has content but no text, such as a download, may hold any rule.
     has_unknown_text = any(machine.content(path) and not machine.text(path) for path in paths)
     if not has_unknown_text:
         yield from _unknown_names(lines, setup)
@@ -92,6 +95,7 @@ def _why_ignored(path: str, setup: ProvisionedMachine) -> str:
 def logical_lines(text: str) -> Iterator[str]:
     """Yield the lines of a sudoers file, joined at backslashes and without comments."""
     for line in text.replace("\r\n", "\n").replace("\\\n", " ").split("\n"):
+        # `#1000` is a UID and `#include` is a directive, so neither begins a comment.
         if code := re.sub(r"(?:^|\s)#(?!\d|include).*", "", line).strip():
             yield code[:2000]
 

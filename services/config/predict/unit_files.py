@@ -74,6 +74,7 @@ class UnitFiles:
         """Return whether a generator or the kernel can provide the unit."""
         if name.endswith((".mount", ".automount", ".swap")):
             stem = name.rpartition(".")[0]
+            # The name encodes the mount point: var-lib-app.mount is for /var/lib/app.
             path = re.sub(r"\\x(\w\w)", _unescape, "/" + stem.replace("-", "/"))
             # The unit of the root is -.mount, which gives "//".
             mounted = path in ("//", "/etc", "/run", "/state") or self.machine.is_read_only(path)

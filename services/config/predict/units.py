@@ -130,6 +130,7 @@ def _stopped_but_missing(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _can_be_turned_off(name: str, setup: ProvisionedMachine) -> bool:
+    """Return whether the unit may exist. The link to /dev/null that masks it does not count."""
     machine = setup.machine
     paths = (f"{directory}/{name}" for directory in setup.units.directories)
     has_file = any(machine.resolve(p) != "/dev/null" and machine.node(p) for p in paths)
@@ -201,7 +202,7 @@ def _absent_dependency(
     suggestion = _suggestion(name, units)
     advice = did_you_mean(suggestion)
     if not is_valid_name(name):
-        if not is_install:
+        if not is_install:  # In [Install], such a name makes `enable` fail, which is reported.
             text = f"{file.unit}: systemd ignores {entry.key}={name}, which is no unit name"
             yield file.notice(text + advice, name)
     elif entry.key in _REQUIRED:
@@ -257,6 +258,7 @@ def _never_started(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]
     intent = setup.intent
     stem, _, kind = name.rpartition(".")
     has_install = any(entry.section == "Install" and entry.key for entry in file.entries)
+    # The config starts or stops the unit, or a script or unit names it, as in `systemctl start x`.
     is_used = (
         name in (*intent.started, *intent.stopped)
         or name in setup.words
@@ -267,6 +269,7 @@ def _never_started(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]
         if not has_install and not is_used and not intent.first_boot_only:
             yield file.notice(f"{name} is enabled, but never starts: it has no [Install] section")
     elif has_install and not is_used and "@" not in name and not units.is_enabled(name):
+        # A unit of one of these types starts the unit that has the same stem.
         triggers = {"timer", "path", "socket", "automount"} - {kind}
         if not any(units.path(f"{stem}.{other}") for other in triggers):
             yield file.notice(f"{name} is neither enabled nor started", level=Level.INFO)

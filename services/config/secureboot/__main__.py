@@ -87,10 +87,12 @@ def _enroll(host: Host, options: argparse.Namespace, again: str) -> None:
     certificate = _read_certificate(options.certificate) if options.certificate else None
     plan = enrollment.plan(host, certificate, with_microsoft=not options.without_microsoft)
     is_on = host.firmware.state == "on"
+    # A change of the TPM's PCR 7 could lock an encrypted volume, so it needs the owner's consent.
     if enrollment.is_measured(host, plan):
         if options.confirm:
             _allow(host)
         pcr7.require_consent(host.root, "the enrollment", command=again)
+        # A consent ends after the boot that it names. One from an earlier boot has to last longer.
         if consent := pcr7.read(host.root):
             pcr7.write(host.root, consent._replace(boot=pcr7.boot_id(host.root)))
     host.write(plan.files)
@@ -105,6 +107,7 @@ def _enroll(host: Host, options: argparse.Namespace, again: str) -> None:
 
 
 def _update(host: Host, *, is_confirmed: bool) -> int:
+    # Renew an existing consent to a change of PCR 7, or give one if the update waits for it.
     if pcr7.read(host.root) or (is_confirmed and updates.plan(host).needs_consent):
         _allow(host)
     plan = updates.apply(host)

@@ -30,7 +30,7 @@ _KEYS_ENTRY = "secure-boot-keys-"
 _WAIT_S = 120
 """How long MokManager waits for the owner. It then drops the request, and the boot goes on."""
 _LETTERS = "cbdefghijklnrtuv"
-"""They are in the same place on most keyboard layouts."""
+"""The letters of the one-time password. They are in the same place on most keyboard layouts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,11 @@ def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool =
 
 
 def _choose_method(host: Host, certificate: bytes, lists: str) -> tuple[Method | None, bool]:
-    """Return the method, and whether the machine boots through the shim afterwards."""
+    """Return the method, and whether the machine boots through the shim afterwards.
+
+    If `db` has the key, or gets it from the key lists, no shim is needed, and an installed one is
+    kept only if `db` trusts it. Otherwise the key must be a MOK, which needs the shim.
+    """
     had_shim = bool(host.esp.shim)
     shim = host.esp.shim or host.files.shim
     if host.firmware.state == "setup":
@@ -96,8 +100,9 @@ def _choose_method(host: Host, certificate: bytes, lists: str) -> tuple[Method |
 def is_measured(host: Host, chosen: Plan) -> bool:
     """Return whether an enrollment may change PCR 7.
 
-    With Secure Boot on, a further machine owner key is measured only once a program uses it. An
-    add-on that is ignored so far would use it at once.
+    With Secure Boot on, a further machine owner key is measured only once a program uses it. That
+    happens at the next boot if the key has signed an add-on (a file with kernel arguments) on the
+    ESP, which has been ignored so far.
     """
     if chosen.changes_chain:
         return True
@@ -155,6 +160,7 @@ def fingerprint(certificate: bytes) -> str:
 
 
 def _require_possible(host: Host, *, is_own: bool, with_microsoft: bool) -> None:
+    """Raise ConfigError if no enrollment can work. `is_own` means that the key is the brand's."""
     state = host.firmware.state
     if state == "unsupported":
         raise ConfigError("this machine's firmware has no Secure Boot", "it needs to boot by UEFI")

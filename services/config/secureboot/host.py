@@ -40,6 +40,7 @@ class Host:
     def running(cls, root: Path) -> Host | None:
         """Return the machine as it runs, or None if it was not booted from a disk."""
         cmdline = (root / "proc/cmdline").read_bytes()
+        # Only a kernel that boots from a disk has this argument, which holds the dm-verity table.
         uki = running_uki(root / "boot", cmdline) if b"dm-mod.create=" in cmdline else None
         return cls.of(root, root / "boot", uki) if uki else None
 

@@ -31,7 +31,8 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
         host.write(host.files.for_esp(host.esp.places, with_shim=_wants_shim(host)))
         if options.enroll:
             plan = enrollment.plan(host)
-            if plan.method and host.firmware.state != "on":  # The running system has this firmware.
+            # The running system shares the firmware, so a change could lock its encrypted volumes.
+            if plan.method and host.firmware.state != "on":
                 pcr7.require_consent(root, "the enrollment")
             host.write(plan.files)
     elif text := _last_words(host, enroll=options.enroll):

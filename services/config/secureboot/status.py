@@ -105,7 +105,7 @@ def warnings(host: Host) -> list[str]:
 
 
 def turn_on(volumes: list[str]) -> str:
-    """Return the step that follows the enrollment."""
+    """Return the step after the enrollment. `volumes` are those that a change would lock."""
     first = f"run `{pcr7.ALLOW}`, and then " if volumes else ""
     return f"{first}turn Secure Boot on in the firmware's setup: {enrollment.FIRMWARE_SETUP}"
 
@@ -124,6 +124,7 @@ def would_boot(host: Host) -> bool:
 def common_name(certificate: bytes) -> str:
     """Return the name of a DER certificate's subject."""
     subject = der.certificate_fields(certificate)[_SUBJECT_FIELD]
+    # The subject is a list of sets of attributes, each a pair of an object identifier and a value.
     for _, attributes in der.elements(subject):
         first_attribute = der.split(attributes)[0]
         (_, kind), (_, value) = der.elements(first_attribute)[:2]

@@ -67,9 +67,11 @@ def plan(host: Host) -> Plan:
     shim = esp.shim
     if shim and _is_due(shim, new.shim, shim_version(shim), shim_version(new.shim)):
         name = f"shim {shim_version(new.shim)}"
+        # The digest ignores signatures. With Secure Boot off, new ones alone leave PCR 7 as it is.
         is_measured = host.firmware.state == "on" or _digest(shim) != _digest(new.shim)
         if _admit(result, host, name, shim_obstacle(host, loader), is_measured):
             result.files |= {places.manager: new.manager, places.first: new.shim}
+    # If the ESP has the files for enrolling the brand's key, keep them up to date too.
     if esp.read(boot_files.CERTIFICATE) and host.is_signed:
         result.files |= {path: data for path, data in new.keys.items() if esp.read(path) != data}
     return result
@@ -108,7 +110,10 @@ def shim_obstacle(host: Host, loader: bytes) -> tuple[str, str] | None:
 def _admit(
     result: Plan, host: Host, name: str, obstacle: tuple[str, str] | None, is_measured: bool
 ) -> bool:
-    """Add a program to the plan as ready or as waiting. Return whether it is ready."""
+    """Add a program to the plan as ready or as waiting. Return whether it is ready.
+
+    `obstacle` is a reason to wait, with a hint. `is_measured` says that PCR 7 may change.
+    """
     if is_on_trial(host.uki):
         result.hold(name, "this release is not marked good yet", "see: strakectl status")
     elif obstacle:

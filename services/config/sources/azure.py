@@ -71,7 +71,8 @@ def provider(macs: Callable[[], Sequence[str]] = tuple) -> Provider:
         private_ipv6=get_str(interface, "ipv6", "ipAddress", 0, "privateIpAddress"),
     )
     if addresses and ("public_ipv4" not in addresses or "private_ipv6" in addresses):
-        # Addresses of the Standard SKU are only here. The status is 404 if there are none.
+        # The instance document lacks public IPv6 addresses, and all those of the Standard SKU. The
+        # load balancer's document has them. Its status is 404 if there are none.
         balancer = yield Request(_LOAD_BALANCER, headers=_IMDS, is_optional=True)
         addresses = _public_addresses(parse_json(balancer, notes), addresses) | addresses
     user_data = get_str(compute, "userData")
@@ -123,6 +124,7 @@ def report_ready(client: Client) -> None:
 
 
 def _report() -> Generator[Request, bytes | None]:
+    """Request the goal state, and then post a report that repeats its three identifiers."""
     state = as_text((yield Request("machine/?comp=goalstate", headers=_WIRE, retryable=_RETRYABLE)))
     names = ("Incarnation", "ContainerId", "InstanceId")
     values = {name: re.search(rf"<{name}>\s*([^<>]+?)\s*</{name}>", state) for name in names}

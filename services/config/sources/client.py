@@ -163,7 +163,8 @@ class Client:
             host += f"%{zones[failures % len(zones)]}"
         elif host.startswith("169.254.") and failures % 2:
             # An interface without a DHCP server gives itself an address in this network, and its
-            # route then hides the service behind the default route.
+            # route then hides the service, which is behind the default route. So every second
+            # attempt is bound to the interface that has the default route.
             if interfaces := self._system.default_interfaces():
                 return _connect_through(interfaces[0], (host, port), self._timeout)
         return socket.create_connection((host, port), self._timeout)

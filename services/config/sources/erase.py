@@ -37,6 +37,8 @@ def _erase(system: System, variable: guestinfo.Variable, digest: str) -> None:
     for name in _holders(variable, digest):
         system.set_guestinfo(name, guestinfo.ERASED_BASE64)
         system.set_guestinfo(f"{name}.encoding", "base64")
+    # The OVF environment may have copies, as properties. A property has either the variable's full
+    # name or cloud-init's short one. Both are listed, and only those that exist are changed.
     environment = variable("ovfEnv")
     values: dict[str, str] = {}
     ovf_variable = ovf.variable(ovf.properties(environment.encode(), []))

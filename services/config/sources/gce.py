@@ -35,6 +35,7 @@ ALIASES = "ipAliases"
 _ROUTED = (ALIASES, "forwardedIps", "forwardedIpv6s", "targetInstanceIps")
 """The lists of an interface with addresses that Google delivers to it without translation."""
 _TEMPORARY = re.compile(r"(.*\S)\s+google-ssh(?:\s+(.*))?")
+"""A key from `gcloud`: `KEY google-ssh DETAILS`, where the details hold the expiry time."""
 
 
 def provider() -> Provider:

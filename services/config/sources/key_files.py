@@ -38,10 +38,12 @@ _ETHERNET: link_values.Table = {
 _METRICS = {"ethernet": 100, "bond": 300, "vlan": 400, "bridge": 425, "dummy": 550}
 """NetworkManager's default metrics of routes, which decide between several uplinks."""
 _MAIN_TABLE = ("", "0", "254")
+"""The values of `route-table` that mean the main routing table."""
 _LEARNED_ROUTES = {
     "DHCPv4": ("DHCPv4.UseGateway", "DHCPv4.UseRoutes"),
     "IPv6AcceptRA": ("IPv6AcceptRA.UseGateway", "IPv6AcceptRA.UseRoutePrefix"),
 }
+"""networkd's switches for the routes that a link learns from DHCP or router advertisements."""
 _DHCP4: link_values.Table = {
     "dhcp-hostname": ("DHCPv4.Hostname", link_values.domain),
     "dhcp-send-hostname": ("DHCPv4.SendHostname", link_values.boolean),

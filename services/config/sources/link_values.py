@@ -105,7 +105,7 @@ class Entry:
         return self._children[-1]
 
     def accept(self, *keys: str) -> None:
-        """Mark keys as read that only describe, and ask for nothing."""
+        """Mark keys as read, so that `finish` does not name them. Use it for keys such as an ID."""
         for key in keys:
             self.raw(key)
 

@@ -54,8 +54,8 @@ class Metadata:
     def merge(self, other: Metadata | None) -> Metadata:
         """Merge with `other`.
 
-        Keys and notes are combined; for other fields, `self` has priority. All network files come
-        from one datasource.
+        Keys and notes are combined; for other fields, `self` has priority. A file of `other` is
+        dropped if `self` has any in its directory, so all network files come from one datasource.
         """
         if other is None:
             return self

@@ -104,6 +104,7 @@ def _link(entry: Entry, kind: str) -> Link:
     if kind == "vlan":
         entry.require("vlan_link", str)  # it was read as the member, but must not be missing
         link.device_options["VLAN.Id"] = entry.require("vlan_id", link_values.vlan_id)
+    # A subnet's `control` says when it comes up: at boot (auto), when plugged in, or by hand.
     controls = set()
     for subnet in entry.children("subnets"):
         controls.add(subnet.get("control", one_of("auto", "hotplug", "manual")) or "auto")
@@ -184,7 +185,11 @@ def _add_nameserver(entry: Entry, links: Sequence[Link]) -> None:
 
 
 def _add_global_route(entry: Entry, links: Sequence[Link]) -> None:
-    """Add a route that names no interface to the link on which its next hop is."""
+    """Add a route that names no interface to the link whose static subnet has its next hop.
+
+    If there is no such link, use the first with a dynamic address of the hop's family, or else the
+    first with a static one.
+    """
     found = read_route(entry)
     if found is None:
         return

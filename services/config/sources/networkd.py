@@ -167,6 +167,7 @@ def _network(
     master = next((upper for upper in upper_devices if upper.kind != "vlan"), None)
     if master and master.kind == "bond" and link.has_addresses:
         notes.append(f"{link.name}: its addresses are ignored: it is a member of {master.name}")
+        # Keep only what selects the interface. Its [Link] settings are in `options` already.
         link = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind)
         dhcp4 = False
     _add_address_options(options, link, dhcp4=dhcp4)

@@ -44,7 +44,10 @@ def _time_files(current: Platform) -> tuple[File, ...]:
 
 
 def _unique_by_label(drives: Iterable[Drive]) -> Iterable[Drive]:
-    """Keep the first drive of each label. An unpartitioned disk may seem to have partitions."""
+    """Keep the first drive of each label.
+
+    An unpartitioned disk may seem to have partitions, so that one file system is found twice.
+    """
     drives_by_label: dict[str, Drive] = {}
     for drive in drives:
         drives_by_label.setdefault(drive.label.lower() or drive.device, drive)
@@ -58,6 +61,7 @@ def _drive(current: Platform, system: System, drive: Drive) -> Metadata | None:
         reader = drives.no_cloud if label == volume_labels.NO_CLOUD else drives.config_drive
         with system.opened(drive) as read:
             return reader(read, system.macs)
+    # An OVF environment is on a CD. On Azure, any CD is tried, and elsewhere only one labeled so.
     if not drive.is_disc or (current.name != "azure" and label not in volume_labels.OVF):
         return None
     with system.opened(drive) as read:

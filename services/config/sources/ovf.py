@@ -41,7 +41,7 @@ def variable(properties: Mapping[str, str]) -> Callable[[str], str]:
 
     def value(name: str) -> str:
         if name == "userdata.encoding" and properties.get("user-data"):
-            return "base64"
+            return "base64"  # cloud-init's property always has this encoding.
         prefixed = properties.get(f"guestinfo.{name}", "")
         return prefixed or properties.get(aliases.get(name, name), "")
 
@@ -75,7 +75,7 @@ def azure(environment: bytes | None) -> Metadata:
     keys = []
     for element in root.iter() if root is not None else ():
         value = (element.text or "").strip()
-        if _name(element.tag) == "Value":
+        if _name(element.tag) == "Value":  # the text of a <PublicKey>
             keys.append(value)
         values[_name(element.tag)] = value
     data = values.get("CustomData") or values.get("UserData")

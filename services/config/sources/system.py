@@ -34,6 +34,7 @@ _DETACH = 2  # MNT_DETACH
 _GET_ADDRESS = 0x8915  # SIOCGIFADDR
 _IFREQ_BYTES = 40
 _IFREQ_ADDRESS = slice(20, 24)
+"""The size of the kernel's `struct ifreq`, and the place of the IPv4 address in it."""
 _ROUTE_INTERFACE = 0
 _ROUTE_DESTINATION = 1
 _ROUTE_METRIC = 6
@@ -42,6 +43,7 @@ _ROUTE_MASK = 7
 _PRIVATE = re.compile(
     r"(10|127|172\.(1[6-9]|2\d|3[01])|192\.168|100\.(6[4-9]|[7-9]\d|1[01]\d|12[0-7]))\."
 )
+"""The start of a private (RFC 1918), loopback or carrier-grade NAT (100.64.0.0/10) address."""
 _MAX_LISTINGS = 10
 _LINK_LOCAL = "169.254."
 _NAT_SUBNET = "10.0.2."

@@ -38,11 +38,13 @@ _MAGIC = 0x564D5868
 _PORT = 0x5658
 _VERSION = 10
 _MESSAGE = 30
+"""Commands in rcx: get the version, or take one of the following steps of a message."""
 _OPEN, _SEND_SIZE, _SEND, _RECEIVE_SIZE, _RECEIVE, _RECEIVED, _CLOSE = range(7)
 _RPCI = 0x49435052 | 0x80000000  # "RPCI", with the flag that requests a cookie
 _SUCCESS = 0x01
 _WAITING = 0x02
 _CHECKPOINT = 0x10
+"""Status bits: the step has succeeded, a response is waiting, or the VM was checkpointed."""
 _TRIES = 5
 
 
@@ -122,7 +124,11 @@ def send_rpc(call: Call, message: bytes) -> bytes:
 
 
 def _exchange(call: Call, request: tuple[int, int], channel: tuple[int, int, int]) -> list[int]:
-    """Make one call, and return the registers. The upper half of ecx has the status."""
+    """Make one call, and return the registers. The upper half of ecx has the status.
+
+    `request` is a step, such as `_SEND`, and its argument. `channel` is what `_OPEN` has returned:
+    an ID, and the two halves of a cookie that every later step must present.
+    """
     kind, value = request
     channel_id, cookie_high, cookie_low = channel
     rcx = _MESSAGE | (kind << 16)

@@ -33,7 +33,8 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
     """Return a page of the keys and folders that have a prefix, from the key `start` on.
 
     A folder stands for all keys that share the text up to the next slash. Its keys are skipped and
-    not read, so the number of requests does not depend on the size of the store.
+    not read, so the number of requests does not depend on the size of the store. `ranges` are the
+    parts of the prefix that the user may read.
     """
     total = 0
     revision = 0  # The first response fixes the revision of all later requests.
@@ -82,7 +83,9 @@ async def _scan(
     """Yield keys, each with the number of keys that it stands for.
 
     If a batch ends inside a folder, the next batch starts after that folder. The batch's last key
-    is then yielded again, with the number of keys that were skipped.
+    is then yielded again, with the number of keys that were skipped. etcd counts all keys from a
+    batch's start to the end of the range, so that number is the keys that the earlier batch left
+    unread, less the count of the next batch.
     """
     for key_range in ranges:
         position = max(start, key_range.start)
@@ -102,7 +105,7 @@ async def _scan(
             last = batch.kvs[-1]
             folder = _folder(prefix, last.key)
             position = prefix_end(folder) if folder else last.key + b"\0"
-        if last and unread:
+        if last and unread:  # The range has ended inside the folder that was skipped.
             yield last, unread
 
 

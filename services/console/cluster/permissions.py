@@ -18,6 +18,7 @@ class Range(NamedTuple):
 
     @classmethod
     def under(cls, prefix: bytes) -> Range:
+        """Return the keys with a prefix. ALL_FROM is a zero byte, and so also the lowest key."""
         return cls(prefix or ALL_FROM, prefix_end(prefix))
 
     def ends_after(self, key: bytes) -> bool:
