@@ -33,7 +33,7 @@ def parse_http(url: str) -> HttpUrl | None:
         return None
     scheme, userinfo, authority, rest = match.groups("")
     if not _AUTHORITY.fullmatch(authority) or not url.isprintable():
-        # The URL is not quoted, because a password with a slash in it looks like a host.
+        # The message leaves out the URL, because a password with a slash in it looks like a host.
         raise Invalid("the URL has no valid host", "percent-encode / and # in a password: %2F, %23")
     user, _, password = userinfo.partition(":")
     return HttpUrl(scheme.lower() + authority, rest, unquote(user), unquote(password))

@@ -33,6 +33,7 @@ def apply(entry: Workload, wanted: Limits, *, force: bool) -> list[str]:
     check(entry, wanted, running_usage, force=force)
     if _place(entry) == "unit":
         _set_properties(entry.key, wanted)
+        # gear's container runs in a scope of its own, which gets the unit's limits only at a start.
         if running_usage and entry.cgroup != entry.key:
             _set_properties(str(entry.cgroup), wanted, "--runtime")
     else:
@@ -93,6 +94,7 @@ def _require_controllers(wanted: Limits) -> None:
 
 
 def _place(entry: Workload) -> str:
+    """Return where the limits are stored, "unit" or "podman". Raises LimitError if nowhere."""
     if entry.limits_in is None:
         raise LimitError(
             f"{entry.unit} runs its container outside the unit's cgroup",

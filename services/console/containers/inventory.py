@@ -18,6 +18,7 @@ from services.lib.systemd import manager
 _GEAR_PREFIX = "ctr-"
 _GEAR_SOCKET = "/run/gear.sock"
 _PLACEHOLDER_PREFIX = "gear-holds-"
+"""gear creates such containers only to keep `podman prune` from removing images and volumes."""
 _UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 _TIMEOUT_S = 120
 _STATES = {"auto-restart": "restarting", "auto-restart-queued": "restarting", "dead": "stopped"}
@@ -111,6 +112,7 @@ def _service_workload(
     gear_entry: Mapping[str, Any] | None,
 ) -> Workload:
     has_unit_limits = service.contains or service.passes_limits
+    # Only gear's services pass their limits on, which identifies them if gear cannot be asked.
     managed_by_gear = gear_entry or service.passes_limits
     name = service.unit.removesuffix(".service")
     ports = gear_entry["Ports"] if gear_entry else ()

@@ -62,6 +62,7 @@ def _parse(unit: str, text: str) -> Quadlet:
         return values[-1] if values else ""
 
     command = last("ExecStart")
+    # Only with `--cgroups=split` does podman keep the container in the service's cgroup.
     cgroup_modes = re.findall(r" --cgroups[= ](\S+)", command)
     return Quadlet(
         unit=unit,

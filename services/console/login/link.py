@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 
 _PAGE = "/cockpit/static/token.html"
 _TCP = re.compile(r"^\[?([0-9a-f.:]+?)\]?:(\d+)(?:%\S+)? \(Stream\)$", re.MULTILINE)
+"""A TCP socket as `systemctl show` prints it, such as `[::]:9090 (Stream)`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ class Tokens:
         """Return a new token for a user, and delete expired ones. Raises OSError."""
         self.directory.parent.mkdir(exist_ok=True)
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        for path in self.directory.glob("[!.]*"):
+        for path in self.directory.glob("[!.]*"):  # A hidden file is still being written.
             if self._holder(path) is None:
                 path.unlink(missing_ok=True)
         token = secrets.token_hex(24)

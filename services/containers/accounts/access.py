@@ -2,6 +2,8 @@
 
 An account's home directory belongs to root. It holds the record of the keys, and the
 authorized_keys file that is derived from it. Callers hold the lock of `lifecycle.store`.
+
+Each key may run only `sudo gear ssh-session`, the *session*, which serves the login as root.
 """
 
 from __future__ import annotations
@@ -173,6 +175,7 @@ def _prepare_host() -> None:
     program = gear_command()[0]
     if not re.fullmatch(r"[\w./+-]+", program):
         raise ApiError(f"a sudoers file cannot name {program}", "install gear in a plainer path")
+    # Write gear's missing files for sshd and sudo. Then restart sshd, if its test passes.
     if provide("ssh") and proc.run(["sshd", "-t"], check=False).returncode == 0:
         _restart_sshd()
 
@@ -195,6 +198,7 @@ def _create_account(target: Target) -> None:
         options += ["--key=SYS_UID_MIN=500", "--key=SYS_UID_MAX=999"]
         names = [f"--gid={GROUP}", f"--home-dir={target.home}", f"--comment=gear {target.kind}"]
         proc.run(["useradd", *options, *names, target.account])
+    # Ask sudo, as the account, whether it may run the session.
     as_account = ["setpriv", f"--reuid={target.account}", f"--regid={GROUP}", "--clear-groups"]
     allowed = proc.run([*as_account, "sudo", "-n", "-l", *_session_command()], check=False)
     if allowed.returncode:

@@ -2,7 +2,7 @@
 
 A retry in the same process joins the running job. The result is also written to a file under /run,
 which is locked while the job runs. A retry therefore gets it after the server has exited for being
-idle, and from the server of the other socket.
+idle, and also from the other server: the Unix socket and the TLS port each have their own.
 """
 
 from __future__ import annotations

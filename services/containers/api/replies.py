@@ -112,7 +112,10 @@ class Reply:
 
 
 class EventReply(Reply):
-    """The form of gear's own client."""
+    """The form of gear's own client, which `events` describes.
+
+    Here, `end` sends the second result that follows a stream. `super().end()` ends the HTTP body.
+    """
 
     def progress(self, event: Event) -> None:
         self._event(event)

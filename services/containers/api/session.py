@@ -90,7 +90,8 @@ class Session(BaseHTTPRequestHandler):
                 self._answer_read(request, reply)
             else:
                 job, is_new = self._jobs.submit(request, self._client)
-                # The job's thread reads an upload, and TLS allows only one thread at a time.
+                # The job's thread reads an upload from this connection. TLS allows only one thread
+                # at a time, so write no progress until the upload has ended.
                 while is_new and not body.finished and not job.result:
                     job.wait(_UPLOAD_POLL_S)
                 self._close_if_unread(body)
@@ -158,7 +159,8 @@ class Session(BaseHTTPRequestHandler):
             self._check_connected()
 
     def _check_connected(self) -> None:
-        # On a Unix socket, a client that has only finished sending still waits for the answer.
+        # POLLRDHUP also reports a client that has only finished sending. On a Unix socket, such a
+        # client still waits for the answer, so only POLLHUP, a full close, counts there.
         poll = select.poll()
         is_unix = self.connection.family == socket.AF_UNIX
         poll.register(self.connection, select.POLLHUP if is_unix else select.POLLRDHUP)

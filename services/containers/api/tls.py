@@ -13,8 +13,11 @@ SERVER_CERTIFICATE = "server.crt"
 SERVER_KEY = "server.key"
 
 _CLUSTER_NAMES = ("machine:", "user:", "etcd-peer")
-"""A secure cluster's CA also signs for workers and for users with few rights. If it is trusted
-here, these prefixes leave only its administrator."""
+"""The prefixes of the common names that are refused.
+
+A secure cluster's CA also signs for workers and for users with few rights. If that CA is trusted
+here, only the cluster's administrator may get in.
+"""
 
 
 def server_context(directory: Path) -> ssl.SSLContext:

@@ -67,7 +67,12 @@ def _local(entry: str) -> str:
 
 
 def is_private(name: str, image: Stored, pusher: Pusher, others: Iterable[Use]) -> bool:
-    """Return whether a stored image may hold another application's code or secrets."""
+    """Return whether a stored image may hold another application's code or secrets.
+
+    It may if `name` is only its ID or gear's pinning tag, or if gear has built it from a source
+    other than the pusher's repository. An image that gear has not built is private if it has no
+    name, or if one of `others` uses it or another image of its repository.
+    """
     if admission.is_by_id(name, image.id, image.names):
         return True
     if image.origin:

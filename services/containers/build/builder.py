@@ -126,7 +126,8 @@ def _built_by_podman(
     if not plan.builder_id:
         file = cache_keys.keyed_copy(file, plan.context, plan.arguments, work / "keyed")
     if own_store.is_needed(spec):
-        # A clean build has an empty store. It needs the cache to continue after each new image.
+        # That build restarts for each image that it lacks, and needs the cache to continue. So even
+        # a clean build from a Containerfile uses the cache, but starts with an empty store.
         options += uncached if plan.builder_id else ["--layers"]
         return own_store.built(spec, steps, file, plan.context, work, options, plan.builder_id)
     options += ["--layers"] if plan.uses_cache else uncached
@@ -161,6 +162,7 @@ def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
 
 def _check_ignore_files(code: Path, containerfile: Path) -> None:
     """Raise if an ignore file is a symbolic link out of the source. podman would follow it."""
+    # `source.find` raises for such a link. The stem may be the Containerfile's, or be empty.
     for name in (containerfile.name, str(containerfile.relative_to(code.resolve())), ""):
         for suffix in (".containerignore", ".dockerignore"):
             source.find(code, name + suffix)

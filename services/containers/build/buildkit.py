@@ -33,7 +33,10 @@ SOCKETS = (
     ("run/buildkit/buildkitd.sock", "run/buildkit/buildkitd.sock"),
     ("run/docker.sock", "run/docker.pid"),
 )
-"""Each socket, and the file that shows that its daemon runs. A connection might start dockerd."""
+"""Each socket, and the file that shows that its daemon runs.
+
+Docker's socket does not show that, and a connection to it might start dockerd.
+"""
 _DENIED = re.compile(r'source "docker-image://([^"]+)" denied by policy')
 _IGNORE_KINDS = ("container", "docker")
 _MAX_IMAGES = 100
@@ -150,7 +153,11 @@ def _solve(steps: Steps, client: Client, spec: Dockerfile, archive: Path) -> Res
 
 
 def _obtain(steps: Steps, name: str) -> str:
-    """Return the ID of an image that the policy admits. BuildKit has qualified a short name."""
+    """Return the ID of an image that the policy admits.
+
+    BuildKit turns `app` into docker.io/library/app, but the Containerfile may mean a local image.
+    So the short name is tried first.
+    """
     short = re.sub(r"^docker\.io/(?:library/)?", "", name)
     return local_images.obtain_image(
         short if local_images.find_image(short) else name, steps.say

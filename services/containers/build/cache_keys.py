@@ -45,9 +45,9 @@ def with_labels(containerfile: bytes, arguments: Mapping[str, str]) -> bytes:
         if verb.upper() != "ARG":
             continue
         values = [(word, arguments.get(word.partition("=")[0])) for word in words]
-        if not is_in_stage:
+        if not is_in_stage:  # Before the first FROM, no label is allowed, so later ones include it.
             global_values += values
-        elif instruction.endswith(b"\n"):
+        elif instruction.endswith(b"\n"):  # Otherwise the file ends here, and nothing uses it.
             key = sha256(repr((global_values, values)).encode()).hexdigest()[:16]
             parts.append(f"LABEL gear.arguments={key}\n".encode())
     return b"".join(parts)

@@ -17,7 +17,9 @@ from services.containers.build.steps import Steps
 from services.lib.machine import podman
 
 _PODMAN_LIMIT = 1 << 20
+"""The limit of open files and of processes that podman sets by default."""
 _STORED = re.compile(r"--> ([0-9a-f]{11,64})")
+"""The line in which podman prints the start of the ID of the image that a step has stored."""
 
 
 def image_id(name: str) -> str:

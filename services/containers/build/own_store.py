@@ -75,6 +75,7 @@ class _Store:
         self.steps = steps
         self.work = work
         self.used: set[str] = set()
+        """The IDs, or their starts, of the images that this build has used. Only these are kept."""
         state = f"/run/gear-builds/{_digest(directory.name)}"
         self.podman = ["podman", f"--root={self.root}", f"--runroot={state}"]
         self.podman += ["--cgroup-manager=cgroupfs", "--events-backend=none"]
@@ -147,7 +148,7 @@ class _Store:
         if pusher and not bases.is_allowed(full_name, pusher.allowed_images):
             self._add_public(name, full_name, stored, pusher)
         elif "@" in name:
-            # A copy would have another digest.
+            # The name has a digest, which a copy of the host's image would not match.
             self.used.add(self.pull(full_name))
         else:
             self._add_from_host(name)
@@ -159,7 +160,12 @@ class _Store:
     def _add_public(
         self, name: str, full_name: str, stored: bases.Stored | None, pusher: Pusher
     ) -> None:
-        """Add an image that is not on the pusher's list: a shared or a public one."""
+        """Add an image that is not on the pusher's list: a shared or a public one.
+
+        A *shared* image is in the host's store, belongs to no other application, and is not from a
+        registry to which root is logged in. It is copied. Any other image must be *public*, which
+        means that it can be pulled without a login.
+        """
         is_local = full_name.startswith("localhost/")
         is_shared = (
             stored is not None
@@ -174,6 +180,7 @@ class _Store:
             raise bases.refusal(name, pusher, "it is missing, or belongs to another application")
         # It stays out of the host's store, where it could become the meaning of a short name.
         lasting_name = f"{_COPIES}:public-{_digest(name)}"
+        # Reuse the pull of an earlier build, unless the host has the name, or it has a digest.
         image = "" if stored or "@" in name else self.image_id(lasting_name)
         if not image:
             try:
@@ -205,7 +212,12 @@ def _digest(value: object) -> str:
 
 @contextmanager
 def _opened(spec: Spec, steps: Steps, work: Path) -> Iterator[_Store]:
-    """Yield the store of a repository, or of an image's name. It is the cache of their builds."""
+    """Yield the store of a repository, or of an image's name. It is the cache of their builds.
+
+    A *stamp* file holds a digest of the rules under which the images were admitted, and the store
+    is emptied if they have changed. After a success, only the images that the build has used stay.
+    After an ordinary failure, those from before the build stay. After any other error, none do.
+    """
     if spec.pusher:
         directory = of_repository(spec.pusher.repository)
     else:

@@ -109,7 +109,8 @@ def run_options() -> list[str]:
 
 def _provide_network() -> None:
     create = ("network", "create", "--ignore", "--disable-dns")
-    # netavark before 1.7 can separate a network only from those that ask for it too.
+    # netavark before 1.7 lacks "strict". With "true", the network is separated only from those
+    # that have the option too.
     if podman.run(*create, "--opt=isolate=strict", NETWORK, check=False).returncode:
         podman.run(*create, "--opt=isolate=true", NETWORK)
 
@@ -186,7 +187,7 @@ def opened(steps: Steps, directory: Path) -> Iterator[Sandbox]:
     name = f"gear-build-{os.urandom(6).hex()}"
     root = directory / name
     root.mkdir()
-    (root / "idle").touch(0o755)
+    (root / "idle").touch(0o755)  # The container's program has to exist, although it never runs.
     options = [f"--name={name}", f"--label={_LABEL}={directory}", f"--network={NETWORK}"]
     options += ["--security-opt=label=disable", "--log-driver=none", f"--cgroup-parent={SLICE}"]
     try:

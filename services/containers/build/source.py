@@ -74,7 +74,8 @@ def remote(location: str) -> tuple[str, dict[str, str]]:
     env = dict(_GIT_ENV)
     credential_helpers = []
     if location.startswith(("/", "file://")):
-        # The administrator named the repository, so it may belong to another user.
+        # The administrator named the repository, so it may belong to another user. Run as root,
+        # Git accepts a repository whose owner is SUDO_UID.
         env["SUDO_UID"] = str(_owner(location.removeprefix("file://")))
     if http := urls.parse_http(location):
         location = http.bare

@@ -34,7 +34,8 @@ class StepFailed(ApiError):
 class Steps:
     """Runs programs and reports their output. `log` holds the last lines that were reported.
 
-    `check` is called several times a second while a program runs. An ApiError from it stops that.
+    `check` is called several times a second while a program runs.
+    If it raises ApiError, the program is stopped.
     """
 
     def __init__(
@@ -135,6 +136,7 @@ class Steps:
             exited = process.poll() is not None
             if self._check and not exited:
                 self._check()
+            # The chunk is None if no output is waiting, and empty if the pipe is closed.
             chunk = pipe.read(1 << 16) if poll.poll(0 if exited else 200) else None
             if chunk:
                 lines, partial = _split_lines(partial + chunk)

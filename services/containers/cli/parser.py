@@ -36,6 +36,11 @@ class Parser(argparse.ArgumentParser):
         raise UsageError(message, "see the usage", command=f"{self.prog} --help")
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
+        """Parse a command line.
+
+        argparse cannot handle the command at the end, or `--switch=BOOLEAN`. So these are taken out
+        of the words first, and are set on its result afterwards.
+        """
         for_argparse: list[str] = []
         overrides: dict[str, object] = {}
         positionals_seen = 0

@@ -65,7 +65,7 @@ class HttpTransport:
 
     def _send_with_retries(self, request: Request) -> Response:
         """A retry has the same ID, so the server does not run the job again."""
-        shown = -1
+        shown = -1  # The number of the last progress line. After a retry, the server repeats lines.
 
         def show(event: Event) -> None:
             nonlocal shown
@@ -153,6 +153,7 @@ class HttpTransport:
             raise self._named(error) from None
 
     def _release(self, connection: socket.socket, answer: http.client.HTTPResponse) -> None:
+        """Keep the connection for the next request if the response has ended, or else close it."""
         with suppress(*_BROKEN):
             if not answer.read() and not answer.will_close:
                 self._idle.append(connection)

@@ -81,6 +81,7 @@ def connect(host: Host, settings: Mapping[str, str]) -> socket.socket:
     if not _has_terminal():
         return _open(host, defaults)
     # Hosts connect in parallel, but only one at a time may ask for a password or a confirmation.
+    # So the first attempt asks nothing, and a second one holds the terminal's lock.
     try:
         return _open(host, [*defaults, "-oBatchMode=yes"])
     except Unreachable as error:

@@ -35,7 +35,8 @@ def transport_to(host: Host, default: str, tls_directory: str) -> HttpTransport:
     settings = cache(partial(ssh.configuration, host))
 
     def connect() -> socket.socket:
-        # A machine rarely has a key to itself, but is often among the hosts of a deployment.
+        # A deployment's hosts often include this machine, which rarely has an ssh key to itself. So
+        # try the Unix socket first, unless the host names a scheme or another user.
         if (
             not host.scheme
             and host.user in ("", os.environ.get("USER"))

@@ -16,7 +16,7 @@ from services.containers.deploy.record import Record, Revision
 from services.containers.deploy.survey import SurveyedHost
 
 _SPARE_BYTES = 32 << 10
-"""Capacity in a record for the claims and volumes that a run adds."""
+"""Room in a record for the names of containers (`claims`) and volumes that a run adds."""
 
 
 def check_size(wanted: Description, record: Record, sites: Sequence[str]) -> None:

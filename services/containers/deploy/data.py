@@ -159,9 +159,9 @@ class Data:
     def groups(self, sites: Collection[str], moves: Mapping[str, str]) -> list[Group]:
         """Return the instances that must share a host, and the host that has their data.
 
-        `moves` has the machine that `--move` names for each instance. A group *is placed* if a
-        member has a host already, or is in `moves`. A group that is not placed goes where its data
-        is.
+        `sites` are the IDs of the machines on which instances may run. `moves` has the machine that
+        `--move` names for each instance. A group *is placed* if a member has a host already, or is
+        in `moves`. A group that is not placed goes where its data is.
 
         Suppose that the group needs pgdata, and that host1 and host2 each have a pgdata that may be
         the current one. If the group is not placed, this raises Conflict. If its members are on

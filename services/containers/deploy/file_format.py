@@ -2,6 +2,9 @@
 
 geard is gear's predecessor. Each entry of the file's `Containers` becomes a `Component`, which runs
 as `Count` instances.
+
+The same JSON is part of the *record* that hosts store about a deployment. A record is marked with
+the lowest *format* number that has all of its fields.
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ _AS_IN_INSTALL: Mapping[str, type] = {
     "SocketActivation": bool,
     **settings.TYPES,
 }
+"""The fields of a container that have the same form as in the request of `gear install`."""
 
 
 class Files(Protocol):

@@ -137,7 +137,7 @@ def _deploy_flags(args: Namespace) -> Namespace:
             **vars(parser.parse([])),
             "json": False,
             **vars(args),
-            "pull": False,
+            "pull": False,  # Compose's --pull takes a word, which `up` converts.
             "source": _file(args),
         }
     )

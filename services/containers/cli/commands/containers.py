@@ -157,7 +157,8 @@ def _default_to_project(args: Namespace, client: Client) -> None:
 def _change_projects(args: Namespace, client: Client, *, rollback: bool) -> list[Locator]:
     """Update or roll back the projects and services among the names, and return the other names.
 
-    Each project gets one deployment, which is limited to the services that were named.
+    Each project gets one deployment, which is limited to the services that were named. A scheduled
+    update skips the projects and services that are stopped.
     """
     others = []
     by_project: dict[Locator, tuple[Any, list[set[str]]]] = {}

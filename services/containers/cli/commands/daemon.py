@@ -114,6 +114,7 @@ def _listen_tcp(name: str, port: int) -> socket.socket:
     try:
         return socket.create_server((name, port), family=family, dualstack_ipv6=dual_stack)
     except OSError as error:
+        # Python appends "(while attempting to bind on address …)" to the reason.
         reason = str(error.strerror).partition(" (")[0]
         raise ApiError(f"cannot listen on {name}:{port}: {reason}") from None
 

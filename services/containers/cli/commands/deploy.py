@@ -230,6 +230,7 @@ def _is_edited(stored: record.Record) -> bool:
         wanted = source.read(stored.origin, name=stored.name, host_access=True).description
     except StrakeError:
         return False
+    # The variables from `gear set-env` are not in the file, and must not count as a difference.
     components = {
         name: component.with_additions_of(stored.deployed.components.get(name, component))
         for name, component in wanted.components.items()
@@ -300,7 +301,8 @@ def _write_result(
     args: Namespace, request: DeployRequest, report: Report, *, is_compose: bool
 ) -> str:
     """Write the result file if one is due, and return its path or an empty string."""
-    if request.dry_run or request.amends:  # An amendment leaves the list as it is.
+    # A request that amends some services, as with a variable, leaves the same containers.
+    if request.dry_run or request.amends:
         return ""
     try:
         if is_compose:
@@ -340,6 +342,7 @@ def _request(args: Namespace, client: Client) -> tuple[DeployRequest, source.Sou
         has_derived_name=file.has_derived_name,
         has_chosen_name=bool(name),
         pull=args.pull,
+        # Each override has a flag of the same name, such as --allow-empty for ALLOW_EMPTY.
         overrides=frozenset(override for override in Override if vars(args)[override.name.lower()]),
         warnings=file.warnings,
         rollback_command=_rollback_command(args, file.description.name),

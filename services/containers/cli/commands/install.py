@@ -161,7 +161,7 @@ def _request_body(args: Namespace, wanted: Container, variables: dict[str, str])
     if args.allow_shared:
         body["AllowShared"] = True
     if not args.net_links:
-        del body["NetworkLinks"]
+        del body["NetworkLinks"]  # Without the field, an installed container keeps its links.
     return body
 
 

@@ -58,7 +58,8 @@ def link(args: Namespace, client: Client) -> int:
 
     if changing:
         hosts = {locator.host for locator in locators}
-        # A problem on one host must stop the command before another host is changed.
+        # A problem on one host must stop the command before another host is changed. So all hosts
+        # get a dry run first, unless a single request makes the whole change.
         is_one_request = len(hosts) == 1 and not in_projects
         checks = () if is_one_request else client.each(hosts, partial(set_links, dry_run=True))
         if output.report_errors(checks):

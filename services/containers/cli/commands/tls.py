@@ -81,6 +81,7 @@ def _enable(
 def _names(host: Host) -> list[str]:
     """Return the names for a host's certificate. Another host is not asked: it could lie."""
     if not host.is_local:
+        # The name may be an alias in the user's ssh configuration, so add its HostName.
         resolved = "" if host.scheme == "https" else ssh.configuration(host).get("hostname")
         return [host.name, resolved or host.name]
     names = ["localhost", socket.gethostname(), "127.0.0.1", "::1"]

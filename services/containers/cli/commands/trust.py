@@ -97,6 +97,7 @@ def _fingerprints(source: str) -> list[str]:
 
 
 def _as_text(report: dict[str, Any]) -> str:
+    """Format the rules, without the one by which gear lets stored images be pushed and saved."""
     rows = dict.fromkeys(
         (_subject(rule), rule["Type"], rule.get("Fingerprint") or rule.get("Key", ""))
         for rule in report["Rules"]
