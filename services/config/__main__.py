@@ -71,6 +71,7 @@ def main() -> int:
         announce=progress.announce,
     )
     try:
+        # If an older release has provisioned this machine, `runcmd` must not treat it as new.
         record.note_adoption()
     except OSError as error:
         provisioner.fail([f"cannot write to {record.APPLIED.parent}: {error.strerror}"])
@@ -108,7 +109,8 @@ def main() -> int:
         if not applied:
             metadata = _with_default(metadata, system, provisioner)
     elif not metadata.addresses or not applied:
-        # No server will report the machine's addresses, so read them from its interfaces.
+        # No server will report the machine's addresses, so read them from its interfaces. That is
+        # skipped only if a datasource has given them, and no config waits for the network.
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if not platform.metadata_urls:
         metadata = _with_private_address_as_public(metadata)
@@ -143,7 +145,7 @@ def _finish(provisioner: Provisioner, machine: LocalMachine) -> int:
     progress.finish()
     provisioner.run_commands()
     provisioner.report.save()
-    progress.finish()
+    progress.finish()  # `run_commands` announces progress again if the config has `runcmd`.
     return 1 if provisioner.report.problems else 0
 
 
@@ -266,7 +268,10 @@ def _log_lockouts(machine: LocalMachine) -> None:
 
 
 def _log(text: str) -> None:
-    """Write a message to all consoles and to the journal."""
+    """Write a message to all consoles and to the journal.
+
+    The prefix is a syslog level: `<0>` is "emergency", which consoles show, and `<3>` is "error".
+    """
     if _KERNEL_LOG.is_char_device():
         _KERNEL_LOG.write_bytes(f"<0>strake-config: {text}".encode()[:_MAX_RECORD_BYTES] + b"\n")
     else:  # in a container

@@ -34,6 +34,7 @@ def substitute(text: str, addresses: Mapping[str, str], findings: list[Finding])
             reason = f"${name} is unknown on this machine: it is replaced by an empty string"
             findings.append(Finding(Level.WARNING, _line(text, match), reason))
         text = pattern.sub(rf"\g<1>{address}", text)
+        # What still matches followed another occurrence, unless the variable maps to itself.
         if address != f"${name}" and (match := pattern.search(text)):
             reason = f"${name} is not replaced: it directly adjoins another variable"
             findings.append(Finding(Level.WARNING, _line(text, match), reason))

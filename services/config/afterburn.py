@@ -1,6 +1,8 @@
 """Afterburn's environment files in /run/metadata, with the hostname and IP addresses.
 
-Afterburn (formerly coreos-metadata) uses different variable names on each platform.
+Afterburn (formerly coreos-metadata) uses different variable names on each platform. For example,
+the private address on EC2 is `COREOS_EC2_IPV4_LOCAL` or `AFTERBURN_AWS_IPV4_LOCAL`. A platform that
+is not in `_VARIABLES` gets the names of `custom`.
 """
 
 from __future__ import annotations

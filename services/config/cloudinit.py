@@ -34,6 +34,7 @@ SERVICE_FLAGS = {
     "from-gce-metadata": "gce",
     "from-digitalocean-metadata": "digitalocean",
 }
+"""The flags that take the URL of a metadata service, each with that service's platform."""
 _LINK_LOCAL = "http://169.254.169.254"
 PLATFORMS = {
     "ec2-compat": {"from-ec2-metadata": _LINK_LOCAL, "from-configdrive": "/media/configdrive"},
@@ -43,6 +44,7 @@ PLATFORMS = {
     "rackspace-onmetal": {"from-configdrive": "/media/configdrive"},
     "vmware": {"from-vmware-guestinfo": "true"},
 }
+"""The flags that each value of `-oem` stands for."""
 BOOLEAN_FLAGS = (
     "validate",
     "version",
@@ -79,6 +81,7 @@ class UsageError(Exception):
 
 def parse_flags(argv: Sequence[str]) -> dict[str, str]:
     """Return the flags that are set, in the order in which their datasources are tried."""
+    # `alone` is the value of a flag that is given without one.
     defined = [Flag(name, alone="true") for name in BOOLEAN_FLAGS]
     defined += map(Flag, (*OTHER_FLAGS, *LOCATION_FLAGS, *SERVICE_FLAGS))
     flags: dict[str, str] = {}
@@ -145,12 +148,12 @@ def _reader(directory: Path) -> Callable[[str], bytes | None]:
 def _read_vmware(name: str, value: str, system: sources.System) -> Metadata | None:
     notes: list[str] = []
     if name == "from-vmware-ovf-env":
-        variable = ovf.variable(ovf.properties(Path(value).read_bytes(), notes))
+        look_up = ovf.variable(ovf.properties(Path(value).read_bytes(), notes))
     elif (guest := system.guestinfo()) is None:
         return None
     else:
-        variable = guest
-    return guestinfo.read(variable, system.macs)
+        look_up = guest
+    return guestinfo.read(look_up, system.macs)
 
 
 def is_foreign_endpoint(url: str, name: str, current: str) -> bool:

@@ -125,8 +125,9 @@ def check(
     used_wipes = wipes.load_for(parsed.desired, root) if root else None
     prediction = predict(parsed.desired, machine, used_wipes)
     predicted = [notice.locate(source, parsed.lines) for notice in prediction.notices]
-    repeated = {finding.text for finding in predicted}
-    findings = [*(f for f in parsed.findings if f.text not in repeated), *predicted]
+    # If the parser and the prediction give the same message, only the prediction's is kept.
+    predicted_texts = {finding.text for finding in predicted}
+    findings = [*(f for f in parsed.findings if f.text not in predicted_texts), *predicted]
     summary = describe.summary(parsed.desired, source)
     if summary.endswith(": nothing") and not findings:
         text = "the config sets nothing" if source.strip() else "the config is empty"
@@ -142,7 +143,10 @@ def _searched_text(data: bytes) -> str:
 
 
 def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple[Finding, ...]:
-    """Add the findings about the valid entries, except those that follow from the invalid ones."""
+    """Return the findings of a rejected config, with predictions for its valid entries.
+
+    A prediction that only follows from an invalid entry is left out.
+    """
     if parsed.remainder is None or len(parsed.findings) >= MAX_FINDINGS:
         return parsed.findings
     try:
@@ -161,7 +165,7 @@ def _of_rejected(parsed: ParseResult, machine: LowerLayer, source: str) -> tuple
 
 
 def changes(desired: DesiredState, root: Path | None = None) -> tuple[str, ...]:
-    """Return the dry-run output: one line per refusal, step and note."""
+    """Return the dry-run output: one line per refusal, step and note. `root` is as in `check`."""
     machine = LocalMachine()
     try:
         if root:

@@ -15,6 +15,7 @@ from pathlib import Path
 from services.lib.proc import run
 
 _SUFFIX = Path("/usr/lib/hostname-suffix")
+"""The brand's choice. With `serial`, the MAC address is used only if there is no serial number."""
 _SERIALS = (
     "class/dmi/id/product_serial",
     "class/dmi/id/board_serial",
@@ -24,10 +25,15 @@ _PLACEHOLDER = re.compile(
     r"[a-z-]*|(.)(\1|-)*|\D*0?123456.*|[0-9]{1,3}|[0-9]-[0-9]"
     r"|.*(serial|default|filled|unknown).*"
 )
-"""What firmware has in place of a serial number: words, one repeated digit, or a version."""
+"""What firmware has in place of a serial number, after `serial_number` has normalized it.
+
+The alternatives match, in order: `not-specified`, `00000000`, `0123456789`, a number of up to three
+digits, a version such as `1-0`, and a text such as `sn-unknown1`.
+"""
 _PERMANENT = "0"
 """The `addr_assign_type` of an address that is stored in the adapter."""
 _LABEL_LENGTH = 63
+"""The maximum length of a DNS label."""
 
 
 def serial_number(sysfs: Path) -> str:

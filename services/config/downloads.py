@@ -155,13 +155,18 @@ def _content(
 def _download(
     remotes: Iterable[Remote], fetch: Fetch, max_bytes: int, *, all_or_nothing: bool
 ) -> dict[Remote, bytes | ConfigError]:
-    """Download everything before anything is decompressed or kept in memory."""
+    """Return the content of each remote, or the error that its download gave.
+
+    There are two passes, so that too much content is refused before it fills the memory. The first
+    appends each download to a temporary file, and only measures its decompressed size. The second
+    reads them back in the same order, and decompresses and verifies them.
+    """
     total = RemainingLimit(
         max_bytes, f"the remote files are larger than {mebibytes(max_bytes)} in total"
     )
     results: dict[Remote, bytes | ConfigError] = {}
     stored: dict[Remote, tuple[int, int]] = {}
-    """The size of each download, as it was served and decompressed."""
+    """The two sizes of each download: as it was served, and after decompression."""
     directory = _SPOOL if os.access(_SPOOL, os.W_OK) else None
     try:
         with tempfile.SpooledTemporaryFile(MAX_BYTES // 2, dir=directory) as spool:
@@ -187,7 +192,7 @@ def _download(
 
 
 def _store(remote: Remote, fetch: Fetch, spool: IO[bytes], max_bytes: int) -> tuple[int, int]:
-    """Add a download to `spool`. Return its size as it was served and decompressed."""
+    """Add a download to `spool`. Return its size as served, and its decompressed size."""
     raw = replace(remote, compression="", digest="", max_bytes=max_bytes)
     data = fetch(raw)
     size = len(data)

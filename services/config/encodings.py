@@ -34,6 +34,7 @@ _BASE64 = re.compile(rb"[A-Za-z0-9+/_\s-]{8,}+={0,2}\s*+")
 _URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _WHITESPACE = b" \t\n\r\v\f"
 _CONTROLS = "".join(map(chr, (*range(0x09), *range(0x0E, 0x1B))))
+"""The control characters that mark data as binary. Whitespace and ESC are not among them."""
 _SAMPLE_BYTES = 16384
 _BINARY_FORMATS = (
     (b"\xfd7zXZ\0", "compressed with xz"),
@@ -73,7 +74,10 @@ def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
 
 
 def gunzip(data: bytes, allowance: RemainingLimit | None = None) -> bytes:
-    """Decompress user data. Raises DecodeError, or LimitError if `allowance` is exceeded."""
+    """Decompress user data. Raises DecodeError, or LimitError if `allowance` is exceeded.
+
+    Without `allowance`, the limit for a whole config applies, and exceeding it is a DecodeError.
+    """
     try:
         return compression.gunzip(data, allowance or Budget().text)
     except compression.GzipError as error:
@@ -140,7 +144,7 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
 def _decode(data: bytes, notes: list[Finding]) -> str:
     """Detect the character encoding, and decode. Raises DecodeError."""
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), "")
-    if not encoding and b"\0" in data[:2]:
+    if not encoding and b"\0" in data[:2]:  # In UTF-16, an ASCII character has one zero byte.
         encoding = "utf-16-le" if data[1:2] == b"\0" else "utf-16-be"
     shown_encoding = encoding[:6].upper()  # UTF-16 or UTF-32, without the byte order
     if encoding:

@@ -1,4 +1,7 @@
-"""Mounts the EFI system partition (ESP) during provisioning."""
+"""Mounts the EFI system partition (ESP) during provisioning.
+
+With a `root` other than /, as in tests, the directory `boot` under it stands for the ESP.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ def has_esp(root: Path) -> bool:
     """Return whether the machine has booted from a disk, unlike a live system or a container."""
     if root != Path("/"):
         return (root / "boot").is_dir()
+    # Only a kernel that boots from a disk gets a dm-verity table for its root in this argument.
     return "dm-mod.create=" in Path("/proc/cmdline").read_text()
 
 

@@ -44,7 +44,11 @@ _HEADERS = {
 
 @dataclass
 class _AttemptError(Exception):
-    """An attempt failed. It is repeated until `retry_s` have passed since the first attempt."""
+    """An attempt failed. It is repeated until `retry_s` have passed since the first attempt.
+
+    With 0, the failure is permanent. With infinity, only the limits of the config and of the caller
+    end the retries.
+    """
 
     reason: str
     retry_s: float = 0
@@ -126,7 +130,7 @@ def _get(remote: Remote, deadline: float) -> bytes:
 
 
 def _timeout(limit_s: float, deadline: float) -> float | None:
-    """Return the timeout for a socket. Raises TimeoutError after the deadline."""
+    """Return a socket's timeout, or None if unlimited. Raises TimeoutError after the deadline."""
     seconds = min(limit_s, deadline - time.monotonic())
     if seconds <= 0:
         raise TimeoutError("timed out")
@@ -159,6 +163,7 @@ def _connection_error(error: BaseException) -> _AttemptError:
         return _AttemptError(reason, hint="check the server's certificate, or add its CA")
     if isinstance(error, ssl.SSLError) and error.errno == ssl.SSL_ERROR_SSL:
         cause = (error.reason or "unknown error").lower().replace("_", " ")
+        # An unexpected EOF is a dropped connection, so it is retried like one.
         return _AttemptError(f"TLS failed: {cause}", math.inf if "eof" in cause else 0)
     if isinstance(error, OSError):
         return _AttemptError((error.strerror or str(error)).lower(), math.inf)

@@ -84,7 +84,11 @@ class Budget:
         )
 
     def spend_text(self, data: bytes, line: int = 1) -> None:
-        """Count a document's bytes and lines, including escaped line breaks. Raises LimitError."""
+        """Count a document's bytes and lines, including escaped line breaks. Raises LimitError.
+
+        The limit is on memory, so the bytes count two or four times if the text has wide
+        characters. See `_character_width`.
+        """
         self.text.spend(len(data), line)
         width = _character_width(data)
         if width > 1:

@@ -127,7 +127,9 @@ class LocalMachine:
         """Return whether `path` is read-only, after resolving symlinks in its parents."""
         real = os.path.realpath(os.path.dirname(self._resolve(path)))
         inside = os.path.relpath(os.path.join(real, os.path.basename(path)), self._root.resolve())
-        if inside.startswith("usr/local/"):  # It is no link while an extension has files there.
+        # /usr/local is writable. It is usually a symlink into /var, but it is a directory while a
+        # system extension has files there.
+        if inside.startswith("usr/local/"):
             return False
         return f"/{inside}/".startswith((f"{SYSTEM}/", "/proc/", "/sys/", "/oem/"))
 
@@ -191,6 +193,7 @@ def _array_of(device: str) -> tuple[str, int] | None:
 
 def _is_on_system_disk(device: str) -> bool:
     """Return whether `device` is a disk with STATE or the root, or is on a system partition."""
+    # dm-0 is the root's dm-verity device, and `slaves` lists the partition that it is on.
     roots = [f"/dev/{slot.name}" for slot in Path("/sys/block/dm-0/slaves").glob("*")]
     state = _output("findmnt", "-no", "SOURCE", "/state").strip()
     return is_system(_ancestors(device), _ancestors(state, *roots))

@@ -11,6 +11,7 @@ from services.config.desired import Finding, Level
 from services.lib.text.controls import printable
 
 _LONG_WORD = 12
+"""From this length on, a misspelled word may have two typing errors, and not just one."""
 _MAX_CLUE = 200
 _MAX_OCCURRENCES = 200
 _ENTRY = re.compile(r"""(?:name|path|device)["']?: *["']?\Z""")
@@ -35,7 +36,8 @@ class Notice:
     def locate(self, source: str, lines: Mapping[str, int] | None = None) -> Finding:
         """Return the finding at the last clue that `source` contains, or else at line 1.
 
-        `lines` has the lines of clues that `source` does not spell out.
+        Each clue is searched for from the position of the one before it. `lines` has the lines of
+        clues that `source` does not spell out, and such a line takes precedence.
         """
         position = 0
         for clue in filter(None, self.clues):
@@ -66,7 +68,11 @@ def _find(clue: str, source: str, start: int) -> int:
 
 
 def about_file(path: str, text: str, detail: str = "", level: Level = Level.WARNING) -> Notice:
-    """Return a notice about a file. A config names a unit file or drop-in by its parts."""
+    """Return a notice about a file.
+
+    A config may give a unit or a drop-in by name, and not by path. So for
+    /etc/systemd/system/a.service.d/b.conf, `a.service` and `b.conf` are clues too.
+    """
     unit = re.fullmatch(r"/(?:etc|run)/systemd/(?:system|network)/([^/]+?)(?:\.d/([^/]+))?", path)
     entry = unit.groups("") if unit else ()
     return Notice(text, (*entry, path, detail), level)

@@ -175,7 +175,7 @@ class Provisioner:
         )
         if metadata.complete:
             self._note(metadata.notes)
-        else:
+        else:  # A datasource has failed, and the notes say how.
             self.fail(metadata.notes)
         owner = User(DEFAULT_USER, keys=metadata.keys)
         states = [
@@ -235,7 +235,11 @@ class Provisioner:
     def _prepare_for(
         self, pending: Sequence[bytes], metadata: Metadata, context: Context, keys: KeyStore
     ) -> None:
-        """Let STATE grow if it may, take a snapshot of /etc, and provide for a long download."""
+        """Let STATE grow if it may, take a snapshot of /etc, and set `_rescue_keys`.
+
+        Only a first-boot config can partition the system disk. Without user data, such a config may
+        still arrive, so STATE does not grow here.
+        """
         if metadata.user_data and not any(map(is_first_boot_only, pending)):
             self._allow_growth()
         if pending:
@@ -446,6 +450,7 @@ class Provisioner:
             return desired
         if (remaining := self._remaining(desired)) is None:
             return None
+        # The whole config is planned, so that no disk changes for a config that will be refused.
         refusals = plan(remaining, self._machine).refusals
         if keys == MANUAL:
             refusals = ("only a config that is applied at boot can move /var",)
@@ -505,7 +510,9 @@ class Provisioner:
         """Merge and apply the configs that run on every boot.
 
         Without any user data, an empty config is applied. It sets the addresses in
-        /etc/environment and prunes stale SSH keys.
+        /etc/environment and prunes stale SSH keys. `states` is empty if every config is a
+        first-boot config or was rejected. `intent.save` stores the names of the configs' users,
+        units and files for `strakectl config status`.
         """
         results = [item.parsed for item in inputs]
         if not metadata.user_data:
@@ -537,6 +544,7 @@ class Provisioner:
     def _run_bootcmd(
         self, desired: DesiredState, results: Sequence[ParseResult], store: KeyStore
     ) -> None:
+        """Run `bootcmd`, after installing the SSH keys of `core` in case it never ends."""
         if early := scripts.plan(desired, self._machine, early=True).steps:
             self._install_keys(results, store)
             self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
@@ -584,7 +592,11 @@ class Provisioner:
         return outcome
 
     def _remaining(self, desired: DesiredState) -> DesiredState | None:
-        """Return what is left to do of a first-boot config, and say which disks that erases."""
+        """Return what is left to do of a first-boot config, and log which disks that erases.
+
+        An earlier attempt may have wiped some of its disks, and those are not wiped again. Return
+        None if the disks cannot be examined.
+        """
         try:
             used = wipes.load_for(desired, self._root)
             remaining = first_boot.remaining(desired, self._machine, used)

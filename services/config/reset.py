@@ -24,13 +24,18 @@ from services.lib.cli.exits import report_errors
 from services.lib.text.controls import printable
 
 _SEPARATE_VAR = "/state/var.device"
+"""It exists if /var has a file system of its own, which a reset does not erase."""
 
 
 class SystemAfterReset(sources.System):
     """The machine's datasources, as the boot after a reset will find them."""
 
     def read(self, path: str) -> bytes | None:
-        """Read /boot and /oem in place of this boot's copies, and nothing that the reset erases."""
+        """Read a file, or return None if it is missing or the reset erases it.
+
+        Datasources read copies of /boot and /oem that were made in /run at boot. The originals may
+        have changed since, so those are read instead.
+        """
         if path.startswith("/var/") and super().read(_SEPARATE_VAR) is None:
             return None
         return super().read(path.replace(locations.BOOT, "/boot").replace(locations.OEM, "/oem"))
@@ -49,7 +54,8 @@ def losses(
         desired = read(data, context, partial(fetching.fetch, max_retry_s=3)).desired
         if desired is None:
             raise ConfigError("the platform's config is invalid, or a part of it is unavailable")
-        if has_esp(root):  # Otherwise the reset erases the record of the wipes.
+        # An entry wipes its disk only once. The record of that survives a reset only on the ESP.
+        if has_esp(root):
             desired = wipes.without_used(desired, machine, wipes.load_for(desired, root))
         yield from wipes.losses(desired, machine)
     if not metadata.complete:

@@ -11,6 +11,7 @@ import re
 from services.config.limits import MAX_VALUES
 
 _PLAIN = {0xA0: " ", 0x2007: " ", 0x202F: " ", 0x3000: "  ", 0x200B: "", 0xFEFF: ""}
+"""The plain replacement for each odd space: three no-break, one wide, and two zero-width spaces."""
 _ODD = "".join(map(chr, _PLAIN))
 _BLANK = f"[ \t{_ODD}]"
 _DOUBLE_QUOTED = r'"(?:[^"\\]++|\\.)*+"?'
@@ -87,6 +88,7 @@ class _YamlLines:
         self._in_flow = value.startswith(("{", "["))
         self._pasted = plain != indent
         indent_and_dashes, key = syntax.groups()
+        # In `- a: b`, the value belongs to the key `a`. In `- b`, it belongs to the dash.
         column = len(indent_and_dashes.translate(_PLAIN)) if key else len(plain)
         self._parent = column if value and not value.startswith("#") else None
         if self._in_flow:

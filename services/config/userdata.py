@@ -94,6 +94,7 @@ class _LinePattern:
 _HEADER = _LinePattern(r"[ \t]*+#{1,80}+[ \t]*+(?i:cloud[-_ ]?config)(?![-\w])")
 _KEY = _LinePattern(r"""["']?([A-Za-z][\w-]{0,80}+)["']?[ \t]*+:(?=\s|$)""")
 _CONTENT = _LinePattern(r"[ \t]*+(?!---[ \t]*+(?:\n|$))[^#\s]")
+"""A line that is not blank, a comment or YAML's `---`."""
 _FENCE = _LinePattern(r"((?:```|~~~)[\w -]{0,20})(?=\n|$)")
 _TEMPLATE = re.compile(r"\{[{%#]")
 _FIRST_LINE = re.compile(r"\s*+(.{0,200})")
@@ -102,9 +103,11 @@ _CLOUD_CONFIG = frozenset(
     "coreos hostname manage_etc_hosts ssh_authorized_keys users write_files"
     " bootcmd chpasswd packages package_update runcmd ssh_pwauth timezone".split()
 )
+"""The top-level keys that identify a cloud-config without a header line."""
 _CONTAINER_LINUX = frozenset(
     "docker etcd flannel ignition locksmith networkd passwd storage systemd update".split()
 )
+"""The top-level keys of a Container Linux Config, the predecessor of Butane."""
 _UNSUPPORTED_FORMATS = {
     "#include": "cloud-init's #include is not supported: pass the included config itself",
     "#cloud-config-archive": "cloud-init archives are not supported: pass a single #cloud-config",
@@ -132,6 +135,7 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
     kind = _config_kind(text, notes, expected)
     if kind is Kind.EMPTY:
         text = ""
+    # `variant` is Butane's key. It outweighs a `#cloud-config` header or a MIME type.
     if kind is Kind.CLOUD_CONFIG and "variant" in _keys(text):
         kind = Kind.BUTANE
     if kind is Kind.UNKNOWN:
@@ -186,6 +190,7 @@ def _refused(text: str, line: int = 1) -> UserData:
 
 def _unsupported_format(first: str, text: str) -> str:
     """Return an error message if the first line indicates an unsupported format, or else ""."""
+    # A template without any Jinja syntax needs no rendering, so it is accepted.
     if first.startswith("## template:") and not _TEMPLATE.search(text):
         return ""
     return next(

@@ -22,7 +22,11 @@ def path_length_problem(path: str) -> str:
 
 
 def is_plausible_mode(mode: int) -> bool:
-    """Return whether a mode is plausible: owner-readable, and no wider for group or others."""
+    """Return whether a file mode looks intended.
+
+    The owner can read, the group has no right that the owner lacks, and others have none that the
+    group lacks. The setuid, setgid and sticky bits are not set.
+    """
     owner = mode >> 6 & 7
     group = mode >> 3 & 7
     others = mode & 7
@@ -33,14 +37,14 @@ def is_plausible_mode(mode: int) -> bool:
 
 
 def header_name_problem(name: str) -> str:
-    """Check the name of an HTTP header. It is not quoted, because it may hold the value too."""
+    """Check the name of an HTTP header. The message omits it, because it may hold the value too."""
     if not name:
         return "HTTP header name can't be empty"
     return "" if _HEADER_NAME.fullmatch(name) else "invalid HTTP header name: want a single word"
 
 
 def header_value_problem(value: str) -> str:
-    """Check the value of an HTTP header. It is not quoted, because it may be a credential."""
+    """Check the value of an HTTP header. The message omits it, because it may be a credential."""
     if not value:
         return "unable to parse HTTP header"
     advice = "remove line breaks and other special characters"

@@ -36,6 +36,7 @@ log = logging.getLogger("strake.fleet.setup")
 
 _ADDRESS_POLL_S = 5.0
 _PLACE_POLL_S = 30.0
+"""How often to check that this machine still has its place in etcd's list of members."""
 _RETRY_S = 2.0
 _REMOVED = (
     "This machine's etcd is no longer a member of its cluster, which was recovered or has removed"
@@ -73,7 +74,7 @@ class Watch:
 
     async def _obey(self, items: Sequence[Item]) -> None:
         """Have `fleet-join` carry out the latest order, if it is new and has not expired."""
-        with suppress(ValueError, IndexError):
+        with suppress(ValueError, IndexError):  # The order is absent, deleted or malformed.
             order = RoleOrder.decode(items[-1].value or b"")
             own = identity.load(self._paths)
             is_open = not order.accepted and time.time() < order.until

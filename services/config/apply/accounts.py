@@ -37,6 +37,7 @@ class KeyStore:
 EVERY_BOOT = KeyStore("each", prune=True)
 FIRST_BOOT = KeyStore("first")
 MANUAL = KeyStore("manual")
+"""The three stores are for a cloud-config at boot, an Ignition config, and a run by hand."""
 
 
 def steps(
@@ -67,6 +68,7 @@ def steps(
         is_new = not has_account(user.name)
         if user.keys_only or (is_new and not user.exists):
             continue
+        # A cloud-config does not change an existing user's groups, so it need not create them.
         if user.exists and (is_new or desired.first_boot_only):
             missing = _missing_groups(user, machine, new_groups)
             if missing and not user.create_groups:
@@ -181,7 +183,10 @@ def _creation_steps(user: User, machine: MachineView, new_groups: set[str]) -> I
 
 
 def _change_steps(user: User, machine: MachineView, *, first_boot_only: bool) -> Iterator[Step]:
-    """Change an existing user. Ignition changes every field, and a cloud-config only the login."""
+    """Change or delete an existing user.
+
+    Ignition can change every field. A cloud-config changes only the password and the expiry.
+    """
     if not user.exists:
         yield Run(("userdel", "--remove", user.name))
         return
@@ -203,7 +208,7 @@ def _options(user: User, current_uid: int | None) -> list[str]:
     """Return the options for useradd, or for usermod if the user exists."""
     is_new = current_uid is None
     default_shell = SHELL if is_new and not user.system else None
-    default_password = "*" if is_new else None
+    default_password = "*" if is_new else None  # No password matches this hash.
     options: list[str] = []
     for option, value in (
         ("--uid", None if user.uid in (None, current_uid) else str(user.uid)),

@@ -22,7 +22,8 @@ def commands(
 ) -> list[Run]:
     """Return the commands that provide an array. `found` describes each of its devices.
 
-    The array of an earlier run is reused. Other data is replaced only with `overwrite`.
+    The array of an earlier run is reused, which needs no commands. Other data is replaced only with
+    `overwrite`. After a refusal, there are no commands either.
     """
     volumes = {}
     for device, volume in zip(array.devices, found, strict=True):
@@ -63,6 +64,7 @@ def _creation_commands(array: Raid) -> list[Run]:
 
 
 def _is_member(volume: Volume, array: Raid) -> bool:
+    """Return whether a device belongs to such an array. Its label is `HOMEHOST:NAME`."""
     return (
         volume.kind == _MEMBER
         and volume.label.rpartition(":")[2] == array.name

@@ -16,7 +16,9 @@ IMAGE_ID = 1000
 FLATCAR_ID = 500
 _HOME = f"/var/home/{DEFAULT_USER}"
 _NEW_HOME = frozenset({".bashrc", ".profile"})
+"""The files of a home directory that has never been used."""
 _EARLIER_CONFIG = "/var/lib/strake/config/intent.json"
+"""It exists once a first-boot config has been applied."""
 
 
 def claims(desired: DesiredState, number: int) -> bool:
@@ -34,7 +36,10 @@ def relies_on_flatcar(desired: DesiredState) -> bool:
 
 
 def steps(desired: DesiredState, machine: MachineView) -> Iterator[Run]:
-    """Yield the steps that remain, also after a power cut between two of them."""
+    """Yield the steps that renumber `core`, unless the config sets its IDs or uses 500 itself.
+
+    The UID changes last. So after a power cut between two steps, all of them are planned again.
+    """
     if not desired.renumber_core or claims(desired, FLATCAR_ID):
         return
     if any(user.name == DEFAULT_USER and user.uid for user in desired.users):

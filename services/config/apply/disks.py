@@ -43,14 +43,15 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
     before = _partition_disks(desired, machine, refusals)
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
+    # `_GROW_STATE` only grows a file system, so by itself it changes no partition.
     changes_partitions = any(step != _GROW_STATE for step in before)
     repartitioned = desired.disks if changes_partitions else ()
     before += _arrays(desired, machine, repartitioned, refusals)
     # A device that an earlier step creates cannot be examined yet; its own step does that.
-    mapped = {path for array in desired.arrays for path in array.paths}
+    created_paths = {path for array in desired.arrays for path in array.paths}
 
     def is_new(device: str) -> bool:
-        return device in mapped or any(is_on(device, disk) for disk in repartitioned)
+        return device in created_paths or any(is_on(device, disk) for disk in repartitioned)
 
     before += mirrored_disk.steps(desired)
     if desired.state_volume:
@@ -60,7 +61,7 @@ def plan(desired: DesiredState, machine: MachineView, refusals: list[str]) -> Di
         if reason:
             refusals.append(reason)
         before.append(EnsureVolume(luks))
-    mapped.update(path for luks in desired.volumes for path in Luks.paths(luks.name))
+    created_paths.update(path for luks in desired.volumes for path in Luks.paths(luks.name))
     for filesystem in desired.filesystems:
         device = filesystem.device
         if is_new(device):
@@ -114,10 +115,12 @@ def _arrays(
     """Yield a step for each array. Devices that exist already are checked before any change."""
     array_paths = {path for array in desired.arrays for path in array.paths}
     for array in desired.arrays:
+        # For each member, this has its disk if that is repartitioned first, and otherwise None.
         disks = [
             next((disk for disk in repartitioned if is_on(device, disk)), None)
             for device in array.devices
         ]
+        # Members can be examined now unless one is on such a disk or is itself a new array.
         if not any(disks) and array_paths.isdisjoint(array.devices):
             members = [machine.volume(device) for device in array.devices]
             arrays.commands(array, members, refusals, overwrite=False)  # only for its refusals
@@ -184,6 +187,7 @@ def _partition_changes(
             continue
         differences = _differences(part, present[number], volume.sector_size)
         if part.exists and part.resize and part.size is not None and differences <= {"size"}:
+            # sfdisk reads `START,SIZE`. An empty start stays as it is, and `+` is all free space.
             size = f"{part.size}MiB" if part.size else "+"
             steps.append(Run((*sfdisk, "-N", str(number), disk.device), stdin=f",{size}\n"))
         elif part.exists and not differences:

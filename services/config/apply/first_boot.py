@@ -2,9 +2,12 @@
 
     prepare the records ─► disks ─► record the wipes ─► files, units ─► "applied" ─► start units
 
-Both records are written once before any work, so a full disk stops the run before anything is
-wiped. Each is committed after the work that it records is on disk, and before anything can depend
-on that work. After a power cut or a failure, the next boot resumes without wiping again.
+There are two records: the list of the entries that have wiped a disk, and the marker "applied".
+Both are prepared before any work, so a full disk stops the run before anything is wiped. The list
+is written without new entries, and the marker under a staged name that ends in `.new`.
+
+Each is committed after the work that it records is on disk, and before anything can depend on that
+work. After a power cut or a failure, the next boot resumes without wiping again.
 """
 
 from __future__ import annotations
@@ -36,7 +39,8 @@ def remaining(desired: DesiredState, machine: MachineView, used: wipes.UsedWipes
     """Adapt a config to what an earlier attempt, or an earlier config, has done already."""
     desired = wipes.without_used(desired, machine, used)
     if machine.node(_APPLIED + _STAGED):  # the attempt was interrupted, and so not rolled back
-        # Do not append twice, and do not refuse the hard links that the attempt has made.
+        # With `once`, fragments that already end a file are not appended again. With `overwrite`,
+        # the hard links that the attempt has made are not refused.
         desired = replace(
             desired,
             files=tuple(replace(file, once=file.keep_existing) for file in desired.files),

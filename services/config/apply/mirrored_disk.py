@@ -1,8 +1,8 @@
 """Mirrors the system disk, with /usr/lib/strake/mirror.
 
 STATE is in use when a config is read. So provisioning leaves a request and reboots, and preinit
-turns STATE into an array with one disk. The other disks are taken in with the rest of the config.
-An installer has done all of that already.
+turns STATE into an array with one disk. The other disks are added to the array when the rest of the
+config is applied. If an installer has set up the mirror, it has done all of that already.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ def prepare(desired: DesiredState, root: Path, *, at_boot: bool) -> bool:
             raise ConfigError("only a config that is applied at boot can do that")
         if (root / luks.ENCRYPTED_STATE.relative_to("/")).exists():
             raise ConfigError("STATE is encrypted already; mirror a new installation")
+        # preinit leaves these files, with the reason, if there is no STATE or the mirror failed.
         for flag in ("volatile", "mirror-failed"):
             if (path := root / "run/strake" / flag).exists():
                 raise ConfigError(" ".join(path.read_text(errors="replace").split()))
@@ -41,5 +42,8 @@ def withdraw(root: Path) -> None:
 
 
 def steps(desired: DesiredState) -> list[Run]:
-    """Return the step that takes in the disks that the mirror has never had."""
+    """Return the step that adds the disks that the mirror has never had.
+
+    The command is that of `prepare`. Once the array exists, it adds disks and leaves no request.
+    """
     return [Run((mirrored_disk.PROGRAM, "request", *desired.mirror))] if desired.mirror else []

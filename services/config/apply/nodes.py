@@ -60,8 +60,12 @@ _OTHER_DEFAULTS = re.compile(
 They can be replaced without `overwrite` as long as they have not been changed on this machine.
 """
 _CHANGES_TO_ETC = "/state/etc/upper"
+"""The upper directory of the overlay on /etc. It has the files that this machine has changed."""
 _LINKED_AT_BOOT = ("/etc/default/locale", "/etc/vconsole.conf")
-"""systemd-tmpfiles makes these links, so they are among the changes of every machine."""
+"""systemd-tmpfiles makes these links, so they are among the changes of every machine.
+
+They can be replaced without `overwrite`, unless they have become regular files.
+"""
 _SETTINGS_FOR_ROOT = (
     "/etc/coreos/update.conf",
     "/etc/flatcar/update.conf",
@@ -192,6 +196,10 @@ def _file(
     machine: MachineView,
     refusals: list[str],
 ) -> Iterator[Step]:
+    """Yield the write of a file, unless it is refused or the file is as the config wants it.
+
+    A file that is written only once also gets its marker, even if the write is not needed.
+    """
     node = machine.node(item.path)
     if _refused(item, machine, node, refusals):
         return
@@ -259,8 +267,9 @@ def _present_content(item: File, node: Node | None, machine: MachineView) -> byt
 def _missing(fragments: list[bytes], present: bytes, *, again: bool) -> list[bytes]:
     """Return the fragments that have not been appended yet.
 
-    A power cut can come between a write and its marker. `again` means that other fragments were
-    appended earlier, from an older config or on another instance.
+    A power cut can come between a write and its marker, and the file then ends with all fragments.
+    `again` means that fragments were appended earlier, from an older config or on another instance.
+    Each fragment is then looked for in the whole file.
     """
     if present.endswith(b"".join(fragments)):
         return []

@@ -58,6 +58,7 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
         ConfigError: a step failed and `atomic` is set.
     """
     failures: list[str] = []
+    # `undo` collects the rollback, which runs if an error leaves the block. `pop_all` discards it.
     with ExitStack() as undo:
         for step in steps:
             try:
@@ -153,7 +154,11 @@ def _commit(step: Commit, root: Path) -> None:
 
 
 def _run_script(step: RunScript, root: Path) -> list[str]:
-    """Run a script. The result of one that runs only once is kept for later boots."""
+    """Run a script. The failures of one that runs only once are kept for later boots.
+
+    The file of failures is written beforehand, so that it remains if the machine goes down while
+    the script runs.
+    """
     if step.marker is None:
         return shell.run(step, root)
     outcome = root / scripts.failure_path(step.marker.path).lstrip("/")
@@ -221,6 +226,7 @@ def _systemctl(*words: str) -> proc.Completed:
         unit = words[1]
         if systemctl.value(unit, "ActiveState", check=False) not in ("activating", "active"):
             break
+        # systemd is starting the unit again, and `start` waits for that attempt.
         done = systemctl.run("start", unit, check=False)
     return done
 

@@ -31,6 +31,7 @@ def sudo_steps(
     wanted = set()
     for user in users:
         name = prefix + sudoers_name(user.name)
+        # `keys_only` means that the user's entry was skipped as invalid. Earlier rules then stay.
         if user.sudo_rules or user.keys_only:
             wanted.add(name)
         if user.sudo_rules:
@@ -68,6 +69,7 @@ def password_steps(
         if not exists(name):
             refusals.append(f"the password of {name} is not set: the user does not exist")
         elif desired.instance.adopted and machine.uid(name) is not None and not machine.node(path):
+            # The account dates from a release that set no passwords this way, and has no marker.
             notes.append(
                 f"the password of {name} was not changed, because the machine was in use before: "
                 f"to change it, remove {path}, then reboot or apply the config again"
@@ -79,7 +81,10 @@ def password_steps(
 
 
 def _with_marker(runs: Sequence[Run], path: str, entry: once.Entry) -> Iterator[Run]:
-    """Attach the marker to the last chpasswd, if there is one, so that a failure is retried."""
+    """Attach the marker to the last chpasswd, if there is one, so that a failure is retried.
+
+    Only chpasswd has `stdin`. Without it, the last command gets the marker.
+    """
     main = next((run for run in reversed(runs) if run.stdin), runs[-1])
     marker = once.marker(path, [entry])
     return (replace(run, marker=marker) if run is main else run for run in runs)

@@ -49,7 +49,11 @@ class Outcome(StrEnum):
 
 
 def overall(outcomes: Sequence[Outcome]) -> Outcome:
-    """Combine the outcomes of the vendor data and the user data, of which the last counts most."""
+    """Combine the outcomes of the vendor data and the user data, in that order.
+
+    Unless all were applied, the result is the last outcome if that is REFUSED or FAILED, and
+    otherwise PARTLY_APPLIED.
+    """
     if not outcomes:
         return Outcome.NOTHING
     if set(outcomes) <= {Outcome.APPLIED, Outcome.APPLIED_EARLIER}:
@@ -125,9 +129,10 @@ def is_applied(data: bytes, root: Path = Path("/")) -> bool:
 def note_adoption(root: Path = Path("/")) -> None:
     """Record it if a release without `runcmd` has provisioned this machine. Raises OSError.
 
-    Such a release left no marker, only the service's state directory. systemd creates that just
-    after the runtime directory, so it is older only if it is from an earlier boot. Call this before
-    anything is written to either.
+    Such a release left only the service's state directory, without the directory of markers in it.
+    On a new machine, systemd creates the state directory just after the runtime directory. So if it
+    is more than a second older, it is from an earlier boot. Call this before anything is written to
+    either. The directory of markers is then created, so that the decision is made only once.
     """
     markers, state, runtime, adopted = (
         root / str(path).lstrip("/")

@@ -85,13 +85,15 @@ def _once(
     name = group[0].name
     path = f"{once.DIRECTORY}/{name}"
     history = once.history(machine, path)
-    again = f"to run it, remove {path}, then reboot or apply the config again"
+    hint = f"to run it, remove {path}, then reboot or apply the config again"
     entries = [once.Entry(instance.id, _fingerprint(script, instance)) for script in group]
     if instance.adopted and not history:
-        notes.append(f"{name} was not run, because the machine was in use before: {again}")
+        notes.append(f"{name} was not run, because the machine was in use before: {hint}")
+        # The note is stored like a failure, so that later boots show it too.
         yield WriteMarker(Marker(failure_path(path), f"{notes[-1]}\n".encode()))
         yield WriteMarker(once.marker(path, entries))
         return
+    # This is True if no script of this name may run any more, not even a new or changed one.
     has_had_its_run = any(
         group[0].frequency is Frequency.MACHINE
         or not earlier.fingerprint  # the marker is damaged
@@ -106,7 +108,7 @@ def _once(
                 recorded = [entry if earlier.matches(entry) else earlier for earlier in recorded]
                 yield WriteMarker(once.marker(path, recorded))
         elif has_had_its_run:
-            notes.append(f"{name} is new or has changed, but runs only once: {again}")
+            notes.append(f"{name} is new or has changed, but runs only once: {hint}")
         else:
             recorded.append(entry)
             yield RunScript(script, instance.id, once.marker(path, recorded))

@@ -15,13 +15,17 @@ from services.config.machine import MachineView
 PATH = "/var"
 REQUEST = "/state/var.request"
 _RECORD = "/state/var.device"
-"""Both files have one line: the file system's UUID, its type, and its mount options."""
+"""The request exists before the move, and the record after it.
+
+Both files have one line: the file system's UUID, its type, and its mount options.
+"""
 _ENCRYPTED = "/run/strake/encrypted"
 _OBSTACLES = {
     "/run/strake/volatile": "this machine keeps no state",
     _ENCRYPTED: "it would stay unencrypted, unlike STATE",
     "/run/strake/var-failed": "it could not be copied; see `journalctl -k -g preinit`",
 }
+"""The flag files that rule out a separate /var, each with the reason."""
 
 
 def pending(desired: DesiredState, machine: MachineView) -> Filesystem | None:

@@ -112,7 +112,8 @@ def _statements(commands: Sequence[Command]) -> Iterator[tuple[Command, bool]]:
 
 
 def _is_complete(text: str) -> bool:
-    # A here-document that is still open would swallow the stray parenthesis.
+    # `sh -n` accepts a here-document that is still open. To detect one, add a stray parenthesis:
+    # that is a syntax error, unless it becomes part of the here-document.
     return not text.endswith("\\") and _parses(f"{text}\n") and not _parses(f"{text}\n)\n")
 
 

@@ -114,7 +114,8 @@ class Run:
         """Return the arguments and the input of each process that carries out the step.
 
         A password hash goes to the standard input of a second process, because the journal records
-        the arguments of every process that logs.
+        the arguments of every process that logs. For example, `useradd --password HASH ann` becomes
+        `useradd ann` and `chpasswd`. A `usermod` or `groupmod` without other options is dropped.
         """
         if not (self.secret and "--password" in self.argv[:-2]):
             return [(self.argv, self.stdin)]
@@ -123,7 +124,9 @@ class Run:
         name = self.argv[-1]
         hashed = self.argv[at + 1]
         without_password = (*self.argv[:at], *self.argv[at + 2 :])
-        if not re.fullmatch(r"[^:\n]{4,}", hashed):  # no hash, or one for the program to refuse
+        # A short value such as `*` is no secret. A colon or a line break would corrupt the input of
+        # chpasswd, so such a value is left for the program to refuse.
+        if not re.fullmatch(r"[^:\n]{4,}", hashed):
             return [(self.argv, self.stdin)]
         setter = "chgpasswd" if program.startswith("group") else "chpasswd"
         set_password = ((setter, "--encrypted"), f"{name}:{hashed}\n")

@@ -19,6 +19,7 @@ _FIXED_LABELS = (
     *("ESP", "OEM", "ROOT-A", "ROOT-B"),
     *("BIOS-BOOT", "EFI-SYSTEM", "OEM-CONFIG", "USR-A", "USR-B", "boot"),
 )
+"""The other system partitions: first this image's, then those of Flatcar and Fedora CoreOS."""
 _MIB = 1 << 20
 _MARGIN_MIB = 1
 """The backup of the partition table, and the alignment of a partition."""
@@ -51,7 +52,9 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
     `volume` is the system disk.
     """
     state, added = _split(disk)
-    if any(0 < part.number <= STATE_NUMBER for part in added):  # numbers of another layout
+    # A config for another distribution may give a new partition a number that the system has here.
+    # The labeled partitions then get the next free numbers instead.
+    if any(0 < part.number <= STATE_NUMBER for part in added):
         added = [replace(part, number=0) if part.label else part for part in added]
     reasons = [*problems(disk)]
     names = [entry.get("name") for entry in volume.partitions]
@@ -63,7 +66,7 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
     offsets_mib = [part.start - start_mib for part in added if part.exists and part.start]
     wanted_mib = state.size if state and state.size else min(offsets_mib, default=size_mib)
     state_is_last = len(names) == STATE_NUMBER
-    if state_is_last:
+    if state_is_last:  # Otherwise the disk has been divided already.
         reasons += _size_problems(volume, wanted_mib, added)
     refusals += [f"{disk.device} is the system disk: {reason}" for reason in reasons]
     return (wanted_mib if wanted_mib > size_mib else None), replace(disk, partitions=tuple(added))

@@ -19,6 +19,7 @@ After=network-online.target
 ExecStartPre=/usr/bin/strakectl encryption open {name}
 StandardError=journal+console
 """
+"""A drop-in for the unit of a volume that is bound to Tang. It opens it once the network is up."""
 
 
 def at_boot(desired: DesiredState) -> Iterator[Step]:
@@ -43,5 +44,6 @@ def start(desired: DesiredState) -> Iterator[Step]:
 
 
 def _unit(volume: Luks) -> str:
+    """Return the unit that opens a volume. The name is escaped as by systemd-escape."""
     escaped = re.sub(r"[^\w.]", lambda match: f"\\x{ord(match[0]):02x}", volume.name)
     return f"systemd-cryptsetup@{escaped}.service"

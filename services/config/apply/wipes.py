@@ -1,9 +1,9 @@
 """A config's permission to wipe a device is used once.
 
-The machine remembers each entry that has wiped, and the UUID that its device got, so that the entry
-may later call the device by another name. The record is on the EFI system partition (ESP),
-which a factory reset keeps. A machine without an ESP, such as a live system, remembers only as long
-as it has /var.
+An *entry* is a disk, a LUKS volume or a file system of a config. The machine remembers each entry
+that has wiped, and the UUID that its device got, so that the entry may later call the device by
+another name. The record is on the EFI system partition (ESP), which a factory reset keeps. A
+machine without an ESP, such as a live system, remembers only as long as it has /var.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class UsedWipes:
 
     Attributes:
         names: the digests of their entries, and the UUIDs of their devices.
-        is_incomplete: whether base 2027-01-04 or an earlier one, which kept no record, may have
+        is_incomplete: whether a release that kept no record (base 2027-01-04 or earlier) may have
             provisioned the machine. Every device that matches its entry is then kept.
     """
 
@@ -41,7 +41,11 @@ class UsedWipes:
     is_incomplete: bool = False
 
     def covers(self, entry: Entry, found: Volume | None) -> bool:
-        """Return whether an entry has used its permission."""
+        """Return whether an entry has used its permission. `found` is what its device holds.
+
+        An entry that is not recorded has used it too, if the device is already as the entry wants
+        it, and either its UUID is recorded or the record is incomplete.
+        """
         if _digest(entry) in self.names:
             return True
         has_recorded_uuid = found is not None and found.uuid in self.names
@@ -74,7 +78,7 @@ def without_used(desired: DesiredState, machine: MachineView, used: UsedWipes) -
 
 
 def erased(desired: DesiredState, machine: MachineView) -> dict[str, str]:
-    """Return what a config erases, each with its content, or with "" if none was found."""
+    """Map each device or partition that a config erases to a description of its content, or ""."""
     contents: dict[str, str] = {}
     for entry in wiping(desired):
         found = _probe(entry.device, desired, machine) or Volume()
@@ -159,6 +163,7 @@ def _read(directory: Path) -> UsedWipes:
         document = json.loads((directory / _FILE).read_bytes())
         return UsedWipes(frozenset(document["names"]), document["incomplete"])
     except FileNotFoundError:
+        # A second kernel image means an update, so an older release may have wiped disks.
         has_been_updated = len(list(directory.glob("EFI/Linux/*.efi"))) > 1
         return UsedWipes(is_incomplete=has_been_updated)
     except (ValueError, LookupError, TypeError) as error:

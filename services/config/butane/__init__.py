@@ -77,7 +77,7 @@ def read(
     if strict and result.findings and result.desired:
         report.error((), "config produced warnings, which are errors in strict mode")
         return ParseResult(None, report.findings, ignition.core_keys(config.tree))
-    if not config.variant:
+    if not config.variant:  # The tree still has Butane's own keys, so it cannot be checked further.
         return replace(result, remainder=None)
     if desired := result.desired:
         renumber = config.variant == "flatcar" and core_ids.relies_on_flatcar(desired)
@@ -108,7 +108,11 @@ def translate(text: str, files: File | None) -> tuple[str, tuple[Finding, ...]]:
 def _translate(
     text: str, files: File | None, budget: Budget, *, compress: bool
 ) -> tuple[_Config, Report]:
-    """Translate a Butane config to an Ignition tree, which is partial if there are errors."""
+    """Translate a Butane config to an Ignition tree, which is partial if there are errors.
+
+    The returned report and the config's share their findings. The first takes paths of the YAML,
+    and the config's takes paths of the Ignition tree, which desugaring has changed.
+    """
     try:
         parsed = Document(text, budget)
     except yamltext.YamlError as error:
@@ -124,7 +128,7 @@ def _translate(
         report.add(Finding(Level.WARNING, line, "only the first document of the file is used"))
     variant, butane_version, version = _version(parsed.tree, report)
     spec = schema.schema_of(variant, butane_version)
-    # Discard schema findings if the version is unknown, because they may be wrong.
+    # After a duplicate key or an unknown version, discard the schema's findings: they may be wrong.
     is_readable = not report.failed
     schema_report = report if is_readable else Report(report.lines)
     schema_filter = SchemaFilter(

@@ -23,7 +23,12 @@ _BOOLEANS = {
 
 
 class Document:
-    """A parsed YAML document. `tree` is its content, and `duplicates` lists duplicate keys."""
+    """A parsed YAML document.
+
+    `tree` is its content. Scalars stay YAML nodes there, until `scalar` converts them to the type
+    that the schema wants. `duplicates` lists the duplicate keys. `next_line` is the line on which a
+    second document starts, or 0.
+    """
 
     def __init__(self, text: str, budget: Budget) -> None:
         """Parse `text`. Raises yamltext.YamlError or LimitError."""

@@ -31,6 +31,7 @@ NO_FILES = (
 Tree = dict[str, Any]
 
 _INLINE = ("inline", "local", "source")
+"""The keys that give a resource its content. Only one of them may be set."""
 _GZIP = 16 + zlib.MAX_WBITS
 
 
@@ -80,6 +81,7 @@ class DesugaredConfig:
         for index, spec in enumerate(trees):
             self._add_tree(spec, storage, ("storage", "trees", index))
         header = {"ignition": {**tree.get("ignition", {}), "version": schema.version_name(version)}}
+        # The config is merged over the generated mount units, so its own units override them.
         self.tree = merge.merge(
             {"systemd": {"units": units}}, {**tree, **header, "storage": storage}
         )
@@ -127,13 +129,14 @@ class DesugaredConfig:
         value |= self._source(data, value.get("compression", ""))
 
     def _source(self, data: bytes, compression: str) -> Tree:
-        """Return the shortest data URL for `data`.
+        """Return the keys of a resource that embed `data`: `source`, and maybe `compression`.
 
         `compression` names the format of `data` if it is already compressed, and is "" otherwise.
         """
         if not self._compress:  # nobody sees the URL, so use the encoding that is fastest
             return {"source": "data:;base64," + _base64(data), "compression": compression}
         plain = data_source(data)
+        # The rest picks the shortest of the percent-encoded, base64 and gzipped forms.
         if self._version == (3, 0):
             return {"source": plain}
         encoded = "data:;base64," + _base64(data)
@@ -142,6 +145,7 @@ class DesugaredConfig:
             return {"source": best}
         compressor = zlib.compressobj(9, wbits=_GZIP)
         compressed = _base64(compressor.compress(data) + compressor.flush())
+        # The word "gzip" counts too, because it is added as the value of `compression`.
         if len(compressed) + len("data:;base64,gzip") < len(best):
             return {"source": f"data:;base64,{compressed}", "compression": "gzip"}
         return {"source": best, "compression": ""}

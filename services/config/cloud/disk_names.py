@@ -31,6 +31,7 @@ _ABOUT_CONTROLLER = 1
 _IDENTIFY_BYTES = 4096
 _CONTROLLER_VENDOR_DATA = 3072
 _NAMESPACE_VENDOR_DATA = 384
+"""These two are the byte offsets of the vendor-specific part in each kind of response."""
 _EBS_NAME_BYTES = 32
 _EBS_NAME = re.compile(r"(?:/dev/)?((?:sd|xvd)[a-z]+[0-9]*)")
 _GOOGLE_LOCAL_SSD = re.compile(r"nvme_card([0-9]*)")
@@ -92,7 +93,10 @@ def _text(field: bytes) -> str:
 
 
 def main(device: str) -> int:
-    """Print the properties. udev uses them only if the exit status is 0."""
+    """Print the properties. udev uses them only if the exit status is 0.
+
+    So the status is 0 once any property has been printed, even if a later query fails.
+    """
     model = os.environ.get("ID_MODEL", "")
     namespace = int(os.environ.get("ID_NSID", "1"))
     status = 1

@@ -91,6 +91,7 @@ def main() -> int:
     except OSError as error:
         problems.append(f"cannot store the SSH keys: {error}")
     if online.complete:
+        # The owner can set IP_ALIASES=no in a drop-in, to get no routes for alias IP ranges.
         aliases = is_true(os.environ.get("IP_ALIASES", "yes"))
         routes = online.local_routes.items()
         problems += _update_routes([net for net, kind in routes if aliases or kind != gce.ALIASES])

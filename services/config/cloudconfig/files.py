@@ -68,7 +68,10 @@ def read(config: Record, report: Report) -> list[File]:
 
 
 def _with_cut_off(records: Sequence[Record], config: Record) -> Iterator[tuple[Record, bool]]:
-    """Yield each entry, and whether a stray dash or wrong indentation cut off some of its keys."""
+    """Yield each entry, and whether a stray dash or wrong indentation cut off some of its keys.
+
+    A stray dash before `content:`, for example, starts a new entry, which has keys but no `path`.
+    """
     for index, record in enumerate(records):
         if index + 1 < len(records):
             following = records[index + 1]
@@ -110,7 +113,7 @@ def _file(record: Record, path: str, inline: bytes, mode: int | None, report: Re
     file = replace(file, own_parents=bool(file.user or file.group))
     if not record.flag("append"):
         return file
-    mode = mode if record.text("permissions") else None
+    mode = mode if record.text("permissions") else None  # Appending keeps the file's mode.
     return replace(file, content=b"", mode=mode, append=(content,), keep_existing=True, once=True)
 
 
@@ -153,6 +156,7 @@ def _decoded(record: Record, encoding: str, report: Report) -> bytes:
     scalar = record.scalar("content")
     kinds = [] if encoding.lower() in _PLAIN else encoding.lower().split("+")
     _warn_of_spelling(record, encoding, kinds, report)
+    # Nothing is decoded for an entry that is downloaded, or whose content may be under a bad key.
     if scalar is None and ("source" in record.lines or record.unclear_fields):
         return b""
     data = scalar.content if scalar else b""
@@ -183,7 +187,8 @@ def _mode(record: Record, report: Report) -> int | None:
     """Parse `permissions`. Return None for an invalid value.
 
     CoreOS reads any number as octal. A YAML library writes 0644 back as the decimal 420, which is
-    how cloud-init reads it. The reading that gives a reasonable mode wins.
+    how cloud-init reads it. An unquoted number is read as decimal if only that gives a reasonable
+    mode. Anything else is read as octal.
     """
     scalar = record.scalar("permissions")
     line = record.line_of("permissions")

@@ -28,6 +28,7 @@ _CLOUD_INIT = {
         datasource datasource_list final_message manage_resolv_conf output
         phone_home power_state system_info""",
 }
+"""Each piece of advice, with the unsupported keys that it is for."""
 
 
 _SYNONYMS = {
@@ -73,6 +74,7 @@ def hint(name: str, known: Mapping[str, Key]) -> str:
     if misplaced := _where_it_belongs(name, known):
         return misplaced
     for advice, names in _CLOUD_INIT.items():
+        # Inside an entry, `ssh_keys` is not cloud-init's key but a synonym, which is handled below.
         if name in names.split() and (known is keys.CLOUD_CONFIG or name not in _SYNONYMS):
             return advice
     suggestion = intended(name, known)

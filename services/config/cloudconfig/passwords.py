@@ -10,13 +10,17 @@ from services.config.desired import Password
 from services.lib.text.yamltext import Scalar
 
 _HASH = re.compile(r"!{0,2}(\$[^:\s$]++\$[^:\s]+|[A-Za-z0-9./]{13})|[*!]{1,2}")
+"""A value for /etc/shadow: `$id$…` or a DES hash, maybe locked with `!`, or only `*` or `!`."""
 _MODERN_HASH = re.compile(r"\$(?:1|2[aby]|5|6|7|g?y)\$[^:\s$]++\$[^:\s]+")
 """Tells a hash from a password where a key can hold either."""
 _RANDOM = ("R", "RANDOM")
 
 
 def user_hash(record: Record, report: Report) -> str | None:
-    """Return the hash in `passwd`. As on CoreOS, it is locked only if `lock_passwd` says so."""
+    """Return the hash in `passwd`. As on CoreOS, it is locked only if `lock_passwd` says so.
+
+    Return None if the entry also has one of cloud-init's password keys, which `of_user` handles.
+    """
     password = _hash(record, "passwd", report)
     if password is None or record.text("hashed_passwd") or record.text("plain_text_passwd"):
         return None
@@ -27,13 +31,13 @@ def of_user(name: str, record: Record, report: Report) -> Iterator[Password]:
     """Yield the change that a user's cloud-init keys ask for. It locks the password by default."""
     hashed = _hash(record, "hashed_passwd", report)
     secret = hashed or record.text("plain_text_passwd").rstrip("\n")
-    lock = record.values.get("lock_passwd")
+    lock = record.values.get("lock_passwd")  # It is None if the entry does not say.
     if secret and _is_usable(name, secret, record.line, report):
         if lock is None:
             reason = f"the password of {name} is locked: set lock_passwd to false to allow its use"
             report.remark(record.line, reason)
         yield Password(name, secret, hashed=bool(hashed), locked=lock is not False)
-    elif lock is not None and not record.text("passwd"):
+    elif lock is not None and not record.text("passwd"):  # `user_hash` locks `passwd` itself.
         yield Password(name, locked=lock is True)
 
 

@@ -108,7 +108,8 @@ def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:
 def _misspelled(record: Record, prefix: str, known: Mapping[str, str]) -> dict[str, str]:
     """Return the unknown keys of a section as variables.
 
-    One of them may be meant to limit reboots. The update agent names it, and does not reboot.
+    One of them may be a misspelled key that was meant to limit reboots. So they are written to
+    update.conf, where the update agent reports an unknown variable, and then does not reboot.
     """
     variables = {prefix + name.upper(): _text(value) for name, value in record.unknown.items()}
     return {

@@ -62,7 +62,8 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
         content=None if masked else record.text("content") or None,
         drop_ins=tuple(_drop_ins(name, record, report)),
         enabled=True if record.flag("enable") and not network else None,
-        masked=masked if masked or runtime else None,  # False removes an existing mask
+        # False removes an existing mask, which is done only in /run. None leaves a mask alone.
+        masked=masked if masked or runtime else None,
         runtime=runtime,
         command=command if command in COMMANDS and not network else "",
     )

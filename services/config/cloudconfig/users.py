@@ -353,7 +353,7 @@ def keys(texts: Sequence[Scalar], report: Report) -> Iterator[str]:
         report.budget.values.spend(text.text.count("\n"), text.line)
         for key in filter(None, map(str.strip, text.text.splitlines())):
             if not ssh_keys.is_public_key(key) and not key.startswith("#"):
-                report.budget.unknown_keys.spend(line=text.line)
+                report.budget.unknown_keys.spend(line=text.line)  # This bounds the warnings too.
                 shown = key if len(key) <= 40 else f"{key[:39]}…"
                 report.remark(text.line, f"{shown} is not a public key")
             yield key

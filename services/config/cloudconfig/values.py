@@ -83,6 +83,7 @@ class Record:
     lines: dict[str, int] = field(default_factory=dict)
     """The line of every known key that occurs, even without a valid value."""
     unclear_fields: dict[str, DroppedKey] = field(default_factory=dict)
+    """The keys that are unknown, or whose value was dropped in whole or in part."""
     unknown: dict[str, Scalar] = field(default_factory=dict)
     """The unrecognized keys that have a scalar value."""
     duplicates: set[str] = field(default_factory=set)
@@ -239,6 +240,10 @@ def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value 
 
 
 def _single_value(node: Node, name: str, line: int, key: Key, report: Report) -> Value | None:
+    """Convert a node for a key that takes one value, and warn if its type had to be guessed.
+
+    For a key that becomes an environment variable, a list is joined with commas.
+    """
     value: Value | None = None
     interpretation = ""
     if isinstance(node, Scalar):

@@ -75,6 +75,7 @@ def format_device(
             progress(f"Encrypting {device.path}")
             target = _encrypt(host, device, key, tpm=request.encrypt == "tpm")
         progress("Creating the file system")
+        # lsblk does not know the file system yet, so this stands in for it in `_mount`.
         new = Device(target, target, device.type, size=0, content="ext4", uuid=str(uuid.uuid4()))
         host.run("mkfs.ext4", "-q", "-F", "-L", request.label, "-U", new.uuid, target)
         for changed in dict.fromkeys((device.path, target)):
@@ -140,7 +141,7 @@ def check_mirror(host: Host, name: str, expect: str) -> Device:
 
 
 def join_mirror(host: Host, name: str, expect: str) -> dict[str, str]:
-    """Erase a disk, and take it into the mirrored disk. Return its `device`."""
+    """Erase a disk, and add it to the mirror of the system disk. Return its `device`."""
     with host.locked():
         device = check_mirror(host, name, expect)
         _run_mirror("take-in", device)
@@ -252,6 +253,7 @@ def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> No
 
 
 def _reload(host: Host) -> None:
+    """Have systemd read the tables again, and `guard` protect the present mount points."""
     host.systemctl("daemon-reload")
     host.systemctl("restart", guard.UNIT)
 

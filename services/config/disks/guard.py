@@ -24,6 +24,7 @@ UNIT = "strake-mounts.service"
 _RECORD = "var/lib/strake/mount-points"
 """The directories that may have the attribute, one to a line."""
 _FOR_HOOK = "run/strake/disk-mounts"
+"""The configured mount points, for podman's hook /usr/lib/strake/refuse-absent-disk."""
 _PARENTS = ("/var/", "/mnt/", "/media/")
 _OPEN_TREE = 428  # the number of the system call open_tree(2)
 _OPEN_TREE_CLONE = 1
@@ -55,10 +56,10 @@ def update(root: Path, protect: Protect) -> Iterator[str]:
         except FileNotFoundError:
             continue
         except OSError as error:
-            to_record.add(path)
+            to_record.add(path)  # It may still have the attribute, so the next run tries again.
             yield f"cannot {'protect' if path in wanted else 'release'} {path}: {error.strerror}"
     yield from _save(root / _FOR_HOOK, wanted)
-    if not to_record or to_record != recorded:
+    if not to_record or to_record != recorded:  # Saving an empty set deletes the file.
         yield from _save(record, to_record)
 
 

@@ -40,7 +40,7 @@ def main() -> int:
         return 0
     syslog.openlog("podman")
     syslog.syslog(syslog.LOG_ERR, f"a container was not started: {reason}")
-    # podman discards what a hook prints.
+    # podman discards what a hook prints, so write to podman's own standard error.
     with suppress(OSError), open(f"/proc/{os.getppid()}/fd/2", "a") as terminal:
         print(f"error: {reason}\nhint: see: strakectl health", file=terminal)
     return 1

@@ -59,6 +59,7 @@ class Host:
         return Layout(disks, list(self._entries()), self.resolve)
 
     def read(self, table: str) -> str:
+        """Return a file's text, or "" if it is missing or this ordinary user may not read it."""
         try:
             return self.path(table).read_bytes().decode(errors="surrogateescape")
         except FileNotFoundError:
@@ -100,6 +101,10 @@ class Host:
         return self.path("/sys/block/dm-0/slaves").glob("*")
 
     def _entries(self) -> Iterator[tables.Entry]:
+        """Yield the lines of fstab and crypttab, and the enabled mount and swap units.
+
+        A mount unit also counts as enabled if its automount unit is.
+        """
         for table in (tables.FSTAB, tables.CRYPTTAB):
             yield from tables.table_entries(table, self.read(table))
         links = self.path("/etc/systemd/system").glob("*.*/*")

@@ -18,6 +18,7 @@ _SYSTEM = "belongs to the system disk"
 _MIN_BYTES = 32 << 20
 """A LUKS2 header alone takes 16 MiB."""
 _MOUNT_PARENTS = ("/var", "/mnt", "/media")
+"""/srv, /opt and /home are allowed too, because they are symlinks into /var."""
 _RESERVED = "/var/lib/strake"
 _MAX_UNIT_NAME = 255 - len(".mount")
 
@@ -80,7 +81,11 @@ class Layout:
         return ""
 
     def why_not_mirror(self, device: Device) -> str:
-        """Old arrays and volumes are no obstacle. Nor is a failed disk of the mirror itself."""
+        """Judge a disk that is to join the mirror. Old arrays and volumes on it are no obstacle.
+
+        A system disk passes, because it may be a failed half of the mirror. The mirror's own
+        program checks it afterwards.
+        """
         if device.type != "disk":
             return "is not a whole disk"
         if device.system:

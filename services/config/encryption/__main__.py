@@ -161,6 +161,7 @@ def _render_state(facts: dict[str, Any]) -> str:
     if not facts["encrypted"]:
         return "STATE is not encrypted."
     keys = facts["policy_keys"]
+    # A binding without a policy key is one that the owner has made by hand.
     bindings = [f"PCR 7, and PCR 11 signed by {key[:16]}" if key else "your own" for key in keys]
     typed = "a typed key; " + (
         f"to boot unattended again: {_BIND}" if facts["needs_binding"] else "bound again since"
@@ -217,6 +218,7 @@ def _keep_consent(root: Path) -> None:
 
 
 def _uses_tang(volume: DataVolume) -> bool:
+    """Return whether Tang unlocks a volume. For a missing disk, only crypttab can tell."""
     return volume.method == "tang" or (volume.state == "missing" and "_netdev" in volume.options)
 
 
@@ -258,7 +260,8 @@ def _open_by_network(name: str, device: str) -> None:
             failures += 1
             if failures % _ATTEMPTS_PER_MESSAGE == 1:
                 print(f"waiting to unlock {name}: {error.message}", file=sys.stderr)
-            if failures == _ATTEMPTS_BEFORE_LOGIN:  # logins would wait for remote file systems
+            # /run/nologin bars logins until the remote file systems, such as this one, are mounted.
+            if failures == _ATTEMPTS_BEFORE_LOGIN:
                 Path("/run/nologin").unlink(missing_ok=True)
                 print(f"Logins are allowed while {name} is locked.", file=sys.stderr)
             time.sleep(_RETRY_S)

@@ -1,7 +1,8 @@
 """Keeps the volumes that are bound to PCR 7 unlocking by themselves across one change of it.
 
 PCR 7 is the TPM's register for the state of Secure Boot. A `Consent` is the record of the volumes
-that may unlock without it.
+that may unlock without it. It lists each volume's temporary `Binding`s, which are the TPM policies
+of its key slots without PCR 7. The list is empty if only the owner can renew the volume's binding.
 
 `allow` adds a key slot that leaves PCR 7 out. At the next boot, `finish` binds to the new value and
 removes that slot. After a power failure at any point, the TPM unlocks every volume, and the record
@@ -52,6 +53,7 @@ def finish(root: Path) -> list[str]:
     consent = pcr7.read(root)
     devices = pcr7.devices(root)
     bound = []
+    # Wait for a later boot than the consent's, and for one whose PCR 7 the next boot will repeat.
     if consent is None or consent.boot == pcr7.boot_id(root) or pcr7.is_transient(root):
         return []
     for name, bindings in list(consent.volumes.items()):
@@ -100,6 +102,7 @@ def _temporary(name: str, device: Path) -> list[Binding]:
     """
     tokens = luks.tokens(device, luks.TPM_TOKEN)
     for token in tokens:
+        # Of the signed policies, only the one that the releases sign for STATE can be renewed.
         is_ours = name == pcr7.STATE and token.get("tpm2_pubkey_pcrs") == [pcr_policy.PCR]
         if token.get("tpm2-pin") or token.get("tpm2_pcrlock"):
             return []

@@ -2,6 +2,8 @@
 
 The key is encrypted with a secret that is split by Shamir's scheme, and each share is encrypted for
 one holder. Clevis can read the shares of Tang servers. The TPM's is a systemd credential.
+
+A *pin* is Clevis's term for a method of encryption, which the header of each JWE names.
 """
 
 from __future__ import annotations
@@ -28,7 +30,11 @@ _TPM_PIN = "systemd-creds"
 
 
 def split(plaintext: bytes, holders: Sequence[Encrypt], threshold: int) -> str:
-    """Return a JWE that any `threshold` of the holders can decrypt."""
+    """Return a JWE that any `threshold` of the holders can decrypt.
+
+    The secret is the constant term of a random polynomial. A share is one of its points: x and y,
+    in 32 bytes each.
+    """
     coefficients = [secrets.randbelow(_PRIME) for _ in range(threshold)]
     shares = []
     for x, encrypt in enumerate(holders, 1):

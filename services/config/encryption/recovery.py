@@ -93,7 +93,7 @@ class DataVolume:
         elif not self.unlocks_at_boot():
             path = self._path(self.key_file)
             path.parent.mkdir(0o700, parents=True, exist_ok=True)
-            if path.exists():  # It may be the key of another volume.
+            if path.exists():  # It may be another volume's key, so it is enrolled and not replaced.
                 cryptsetup.add_key(self.device, key, path.read_bytes())
             else:
                 files.write(path, key, mode=0o600)
@@ -121,7 +121,9 @@ class DataVolume:
             options = ("--key-file=-", "--disable-external-tokens", *flags)
             run("cryptsetup", "open", *options, self.device, self.name, stdin=key)
         unit = run("systemd-escape", "--template=systemd-cryptsetup@.service", "--", self.name)
-        if self.method != "tang":  # That unit is still waiting, and notices by itself.
+        # Start the volume's unit, so that systemd knows that it is open. With Tang, that unit is
+        # still waiting for the servers, and notices by itself.
+        if self.method != "tang":
             systemctl.run("start", "--", unit.decode().strip(), check=False)
         mapping = self._path(f"/dev/mapper/{self.name}")
         run("udevadm", "wait", "--timeout=120", mapping)
@@ -149,7 +151,10 @@ class DataVolume:
 
     @property
     def _is_custom(self) -> bool:
-        """Whether its line asks for more than a LUKS volume with a whole file as the key."""
+        """Whether its line asks for more than a LUKS volume with a whole file as the key.
+
+        A key file with a colon, as in `FILE:DEVICE`, is on another device.
+        """
         prefixes = ("keyfile-", "header=", "plain", "tcrypt", "bitlk")
         return ":" in self.key_file or any(option.startswith(prefixes) for option in self.options)
 

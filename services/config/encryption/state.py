@@ -132,6 +132,7 @@ class State:
         try:
             files.write(self._key_file, new_key.strip(), mode=0o600)
         except OSError as error:
+            # Take the new slot away again, unless its key has reached the file despite the error.
             added = [slot for slot in self._recovery_slots() if slot not in old_slots]
             is_stored = self.recovery_key() == new_key.strip()
             if is_stored or not added:
@@ -159,7 +160,7 @@ class State:
             )
         with mounted_esp(self.root) as esp:
             keys = dict.fromkeys((self._policy_key(esp), *other_keys))
-        self.reveal_recovery_key()
+        self.reveal_recovery_key()  # This checks the key before the TPM's slots are wiped.
         # systemd-cryptenroll keeps a binding that has the same policy, even if it is another TPM's.
         run("systemd-cryptenroll", "--wipe-slot=tpm2", device)
         try:
@@ -178,8 +179,13 @@ class State:
         return [slot for token in tokens for slot in token["keyslots"]]
 
     def _request(self, volume: Luks) -> None:
+        """Check that STATE can be encrypted, and leave the request in /state/encrypt.
+
+        Its files are first copied to an encrypted file on the ESP, so they must fit there.
+        """
         if self._path("/state/var.device").exists():
             raise ConfigError("the separate /var would stay unencrypted")
+        # preinit leaves these files, with the reason, if there is no STATE or an attempt failed.
         for flag in ("volatile", "encryption-failed"):
             if (path := self._path(f"/run/strake/{flag}")).exists():
                 raise ConfigError(" ".join(path.read_text(errors="replace").split()))
@@ -207,6 +213,7 @@ class State:
     def _require_measured_boot(self) -> None:
         if not self._path(cryptsetup.TPM).exists():
             raise ConfigError(cryptsetup.NO_TPM)
+        # The kernel image's EFI stub sets this variable once it has measured the image.
         if not any(self._path("/sys/firmware/efi/efivars").glob("StubPcrKernelImage-*")):
             raise ConfigError("the boot was not measured: it needs UEFI firmware with TPM support")
 

@@ -131,10 +131,16 @@ def _create(volume: Luks, root: Path) -> None:
     _open(volume, key)
     if volume.is_bound and not given:  # the random key in slot 0 is stored nowhere
         run("cryptsetup", "luksKillSlot", "--batch-mode", device, "0")
+    # Remove the label UNFINISHED.
     run("cryptsetup", "config", "--subsystem=", f"--label={volume.label or ''}", device)
 
 
 def _reuse(volume: Luks, found: Volume, root: Path) -> None:
+    """Open an existing volume, and make sure that later boots can unlock it.
+
+    If there is no key file, its TPM or Tang binding must open it. If there is one, it must be
+    valid, and it is used to renew a binding that is missing or no longer works.
+    """
     device = volume.device
     stored = root / KEYS / volume.name
     key = _downloaded(volume.key) or (stored.read_bytes() if stored.exists() else None)
@@ -164,7 +170,7 @@ def _unlocks_by_itself(volume: Luks) -> bool:
 
 
 def _bind(volume: Luks, key: bytes, token: tuple[bytes, str] | None, root: Path) -> None:
-    """Arrange for the volume to be unlocked at boot."""
+    """Arrange for the volume to be unlocked at boot. `token` is from `_network_token`."""
     device = volume.device
     if token:
         passphrase, sealed = token
@@ -182,7 +188,10 @@ def _bind(volume: Luks, key: bytes, token: tuple[bytes, str] | None, root: Path)
 
 
 def _network_token(volume: Luks) -> tuple[bytes, str]:
-    """Return a new passphrase, and its JWE in JSON. The servers are tried, unless given offline."""
+    """Return a new passphrase, and its JWE in JSON.
+
+    The JWE is decrypted once as a test of the servers, unless one of them is marked `offline`.
+    """
     # Imported lazily: the cryptography library is large, and only Tang needs it.
     from services.config.encryption import clevis, jwe, tang
 

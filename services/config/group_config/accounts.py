@@ -23,6 +23,7 @@ FILES = tuple(f"/etc/{name}" for name in "passwd shadow group gshadow subuid sub
 _OPTIONS = ("password", "lastday", "inactive", "expiredate", "gid", "comment", "shell", "groups")
 """The fields of a user, named after their options of usermod and chage."""
 _NEW_USER = {"password": "*", "inactive": "", "expiredate": "", "comment": "", "groups": ""}
+"""What counts as the earlier values of a user that did not exist before."""
 _GROUP_GID = 2
 _GROUP_MEMBERS = 3
 """Columns of /etc/group."""
@@ -53,6 +54,7 @@ def fingerprints(states: Sequence[DesiredState]) -> dict[str, str]:
             if account != User(user.name):
                 entries[user.name].append((state.first_boot_only, account))
         for password in state.passwords:
+            # The secret is listed separately, because `repr` of a `Password` omits it.
             entries.setdefault(password.user, []).append((password, password.secret))
         for group in state.groups:
             entries.setdefault("", []).append(group)
@@ -128,8 +130,9 @@ def _commands(
 ) -> Iterator[Run]:
     """Yield the planner's commands for one config.
 
-    Users that the configs have created are planned with `first_boot_only`, with which the planner
-    changes every field, and not only the login.
+    It is planned in three parts: the groups, the users that the configs have created earlier, and
+    the rest. The second part has `first_boot_only`, with which the planner changes every field,
+    and not only the password and the expiry.
     """
     users = [user for user in state.users if user.name in changed]
     for user in users:
@@ -175,7 +178,10 @@ class _WithoutMarkers(Simulation):
 
 
 def _check_reversible(user: User, machine: MachineView, *, is_applied: bool) -> None:
-    """Refuse what usermod would do to the user's files."""
+    """Refuse a new UID or home, because usermod's changes to the user's files cannot be reverted.
+
+    `is_applied` is False if the planner ignores those fields anyway.
+    """
     row = _rows(machine, "/etc/passwd", width=7).get(user.name)
     if not row or not is_applied:
         return
@@ -185,6 +191,7 @@ def _check_reversible(user: User, machine: MachineView, *, is_applied: bool) -> 
 
 
 def _restoring(name: str, values: Fields, machine: MachineView) -> Iterator[Run]:
+    """Yield the commands that put back a user's earlier values. `-1` clears a number of days."""
     options = []
     for key, value in values.items():
         if key == "groups":

@@ -43,6 +43,7 @@ def restore_files(store: Store, system: System) -> None:
     try:
         file_copies.install(dict.fromkeys(stale, wanted), live)
     finally:
+        # systemd has read the units of the reverted transaction, and may be starting its new ones.
         if undo and undo.id != state.id and undo.added:
             system.run(systemctl.unit_command("stop", *undo.added, wait=False), quiet=True)
         has_work = state.commands or state.bootcmd or state.addresses
@@ -60,7 +61,11 @@ def _reload_and_start(system: System, paths: tuple[str, ...], to_start: tuple[st
 
 
 def start_units(store: Store, system: System, release_fleet: Callable[[], object]) -> list[str]:
-    """Run `bootcmd` and the unit commands, once there is an address. Return the failures."""
+    """Run `bootcmd` and the unit commands, once there is an address. Return the failures.
+
+    fleet does not start until `release_fleet` is called. That happens after `_HEAD_START_S`, before
+    a command for fleet itself, or at the end, whichever comes first.
+    """
     deadline = system.now() + _ADDRESS_TIMEOUT_S
     while not system.has_addresses() and system.now() < deadline:
         system.sleep(0.2)

@@ -106,6 +106,7 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
 def _predicted(
     desired: DesiredState, templates: list[resources.Resource], release: LowerLayer
 ) -> Iterator[Notice]:
+    """Yield the predicted problems. The templates' outputs count as files of unknown content."""
     rendered = tuple(File(t.dest, UNKNOWN, user=t.owner, group=t.group) for t in templates)
     for notice in predict(replace(desired, files=(*rendered, *desired.files)), release).notices:
         if notice.text.startswith(resources.RESOURCES) and "{{" in notice.text:

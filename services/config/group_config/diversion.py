@@ -45,6 +45,7 @@ class Diversion:
         real = os.path.realpath(self._store.live.slot(directory))
         real = posixpath.normpath(f"/{os.path.relpath(real, self._store.root.resolve())}/{name}")
         real = "/" + real.lstrip("/")
+        # /media and /mnt are bind mounts of directories in /var, which `realpath` does not see.
         return f"/var{real}" if real.startswith(("/media/", "/mnt/")) else real
 
     def node(self, path: str) -> Node | None:
@@ -98,6 +99,7 @@ def without_contradictions(desired: DesiredState, state: State) -> DesiredState:
     """Drop what the platform's config says about units and passwords, if the cluster's differs."""
 
     def reconciled(unit: Unit) -> Unit:
+        """Do not start or enable what the cluster stops, nor stop or disable what it runs."""
         if unit.name in state.stopped and unit.command != "stop":
             return replace(unit, command="", enabled=None if unit.enabled else unit.enabled)
         if unit.name in state.running:

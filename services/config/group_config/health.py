@@ -38,12 +38,16 @@ class Baseline:
     """The machine before a change."""
 
     checks: Mapping[str, str]
+    """The result of `failing_checks`."""
     units: dict[str, UnitState] = field(default_factory=dict)
     failing_units: set[str] = field(default_factory=set)
 
 
 def failing_checks(system: System) -> dict[str, str]:
-    """Run the health checks. Return a description of each failure, without its output."""
+    """Run the health checks. Return a description of each failure, without its output.
+
+    The keys are the checks' file names. The key "" is for a failure of the run as a whole.
+    """
     outcome = system.run(CHECKS, LONG_TIMEOUT_S)
     failing = {
         path.rpartition("/")[2]: f"the health check {path} {how}"
@@ -52,6 +56,7 @@ def failing_checks(system: System) -> dict[str, str]:
     is_explained = failing and outcome.failure.startswith("exited")
     if outcome.failure and not is_explained:
         failing[""] = f"the health checks {outcome.failure}"
+    # The check 25-sshd tests the same, but passes without testing if nothing listens for SSH.
     if system.run(_SSHD).failure:
         failing["25-sshd"] = "sshd rejects its configuration"
     return failing
@@ -114,8 +119,8 @@ def lost_paths(system: System, working: Sequence[str], timeout_s: int = CONTACT_
 class Watch:
     """Follows units from the moment at which they have been started.
 
-    An essential unit that the transaction has not `touched` may go down once for reasons of its
-    own.
+    An essential unit that the transaction has not `touched` is a *bystander*. It may go down once
+    for reasons of its own, so it is judged only at the end, and one restart is tolerated.
     """
 
     def __init__(

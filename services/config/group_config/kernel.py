@@ -50,7 +50,11 @@ def write(values: Mapping[str, str], tree: Tree) -> list[str]:
 
 
 def firewall(system: System) -> list[str] | None:
-    """Return an nft command that cancels each table, rule and dropping policy, or None."""
+    """Return an nft command that cancels each table, rule and dropping policy.
+
+    The list also serves as a snapshot: the commands that an earlier list lacks undo what has been
+    added since. Return None if the firewall cannot be read.
+    """
     listed = system.run(("nft", "--json", "list", "ruleset"))
     # The output includes nft's warnings. The JSON is one line: {"nftables": [{"table": {…}}, …]}
     json_start = listed.output.find("{")

@@ -28,6 +28,7 @@ from services.config.read import merge_states, read
 _SETTINGS = "20-cloudinit.conf"
 """The drop-in for `coreos.etcd` and `coreos.fleet`. The platform's config has one of this name."""
 _CLUSTER_SETTINGS = "30-cluster-config.conf"
+"""The name that the cluster's drop-in gets instead, so that it overrides and does not replace."""
 _MAX_SEARCHED = 1 << 20
 
 
@@ -102,7 +103,7 @@ def _adapted(desired: DesiredState) -> DesiredState:
 def merge(states: Sequence[DesiredState]) -> DesiredState:
     """Merge configs into one that has a single meaning for each path and each unit."""
     merged = merge_states(states)
-    kinds: dict[str, type] = {}
+    kinds: dict[str, type] = {}  # The last config that names a path decides what kind it is.
     for state in states:
         kinds |= {directory.path: Directory for directory in state.directories}
         kinds |= {file.path: File for file in state.files}
@@ -132,6 +133,11 @@ def _folded(units: Iterable[Unit]) -> tuple[Unit, ...]:
 
 
 def _merged_unit(old: Unit, unit: Unit) -> Unit:
+    """Merge two entries of a unit. What the later `unit` leaves open is taken from `old`.
+
+    But an old mask is dropped if `unit` turns the unit on, and so is an old command that
+    contradicts `unit`.
+    """
     turns_on = unit.content or unit.enabled or unit.command not in ("", "stop")
     turns_off = unit.masked or unit.enabled is False
     cancels_old_command = turns_off or (unit.enabled and old.command == "stop")

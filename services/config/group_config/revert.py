@@ -36,11 +36,14 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
         store.save_result(Result(undo.serial, "applied", "", state.notes, undo.concerns_metadata))
     elif undo:
         store.release_reserve()
-        restarts = at_boot or system.is_stopping()
-        cause = "the machine restarted" if restarts else "the attempt was stopped or took too long"
+        # Around a reboot, only the files need restoring, since the boot starts the units afresh.
+        is_rebooting = at_boot or system.is_stopping()
+        cause = (
+            "the machine restarted" if is_rebooting else "the attempt was stopped or took too long"
+        )
         reason = reason or f"{cause} before the config had proved healthy"
         try:
-            if restarts:
+            if is_rebooting:
                 restored = _restore_files(undo, store)
             else:
                 is_cut_off = reason.startswith(health.NO_CONTACT)
@@ -55,6 +58,7 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
 
 
 def _restore_files(undo: Undo, store: Store, *, volatile: bool = False) -> list[str]:
+    """Put back the files, and return those that differed. `volatile` includes /run and /tmp."""
     paths = [
         path
         for path in undo.paths
@@ -84,6 +88,7 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
     _resume_units(undo, system)
     if is_cut_off:
         _reconnect(undo, store, system)
+    # New firewall rules are removed here only if a network path that worked before is still lost.
     has_new_rules = undo.reachable and undo.firewall not in (None, kernel.firewall(system))
     if has_new_rules and health.lost_paths(system, undo.reachable, _RECONNECT_S):
         kernel.remove_new_firewall_rules(undo.firewall or [], system)

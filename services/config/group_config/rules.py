@@ -41,12 +41,14 @@ _NOT_LIVE = {
     r"/etc/(docker|containers)/[^/]*\.(json|conf)": "running containers and daemons keep their "
     "settings until they restart",
 }
+"""Patterns of the paths that do not take full effect on a running machine, each with a remark."""
 
 
 def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator[Finding]:
     """Yield an error for each section that could erase a disk or prevent the boot.
 
-    `desired` includes referenced configs. The text also has what the parsers skip or reject.
+    Both arguments are searched. Only `desired` includes the referenced configs, and only the text
+    has what the parsers skip or reject. A section that is not in the text is reported at line 1.
     """
     if desired and desired.kernel:
         yield Finding(Level.ERROR, 1, "kernel arguments can be set only in a machine's own config")

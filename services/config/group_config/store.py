@@ -53,8 +53,8 @@ class Result:
     detail: str = ""
     notes: list[str] = field(default_factory=list)
     concerns_metadata: bool = True
-    """Whether the new configs or the old ones may set fleet's metadata. If not, a change during
-    the transaction is the owner's."""
+    """Whether the new configs or the old ones may set fleet's metadata. If not, a change of the
+    metadata during the transaction must have been made by the machine's owner."""
 
 
 @dataclass(slots=True)
@@ -73,6 +73,7 @@ class State:
     """The values of the address variables that it uses."""
     running: list[str] = field(default_factory=list)
     stopped: list[str] = field(default_factory=list)
+    """These two list the units that it wants to run, and those that it wants not to run."""
     commands: list[list[str]] = field(default_factory=list)
     """The verb and the unit of each unit command, for the next boot."""
     bootcmd: list[list[Json]] = field(default_factory=list)
@@ -108,7 +109,9 @@ class Undo:
     running: list[str] = field(default_factory=list)
     """The touched and watched units that ran before."""
     kernel: dict[str, str] = field(default_factory=dict)
+    """The earlier values of kernel parameters, by their paths in /proc/sys."""
     firewall: list[str] | None = None
+    """The earlier result of `kernel.firewall`."""
     reachable: list[str] = field(default_factory=list)
     """The network paths of the cluster's services that worked before."""
     concerns_metadata: bool = True

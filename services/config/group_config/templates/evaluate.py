@@ -28,7 +28,7 @@ from services.lib.text.sizes import mebibytes
 _MAX_STEPS = 2_000_000
 
 _Scope = ChainMap[str, object]
-"""The variables, and the cursor under the name `.`."""
+"""The variables, and under the name `.` the cursor: the current value, which Go calls dot."""
 
 
 def evaluate(template: Template, inputs: Inputs, data: object = None) -> bytes:
@@ -130,6 +130,7 @@ class _Evaluation:
 def _assign(action: Action, values: list[object], scope: _Scope) -> None:
     """Set the variables of an action to the last of `values`.
 
+    For `range`, `values` are the key and the item, so a single variable gets the item.
     `:=` declares a variable in `scope`. `=` changes it in the innermost scope that has it.
     """
     for name, value in zip(reversed(action.variables), reversed(values), strict=False):
