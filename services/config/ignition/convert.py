@@ -23,9 +23,9 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     """Return the first-boot desired state for a config tree."""
     storage = tree.get("storage", {})
     passwd = tree.get("passwd", {})
-    state = luks.state_entries(tree)
+    state_entries = luks.state_entries(tree)
     # These entries are not applied as they are written, but stand for features of this system.
-    omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
+    omitted = [*state_entries, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
     omitted += [
         *kernel.addon_files(tree),
         *system_disk.var_units(tree),
@@ -48,9 +48,9 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         volumes=tuple(
             luks.convert(entry, transport)
             for entry in storage.get("luks", ())
-            if entry not in state
+            if entry not in state_entries
         ),
-        state_volume=luks.convert(state[0], transport) if state else None,
+        state_volume=luks.convert(state_entries[0], transport) if state_entries else None,
         filesystems=tuple(
             _filesystem(entry)
             for entry in storage.get("filesystems", ())
@@ -207,7 +207,10 @@ def _unit(unit: Object) -> desired.Unit:
 
 
 def _presets(units: list[desired.Unit]) -> str:
-    """Return the content of the preset file. Instances are listed after their template."""
+    """Return a preset file that repeats the units' `enabled` fields.
+
+    Instances are listed after their template, as in `enable app@.service a b`.
+    """
     instances: dict[tuple[str, bool], list[str]] = {}
     for unit in units:
         if unit.enabled is not None:

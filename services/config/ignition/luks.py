@@ -26,6 +26,7 @@ _NAME = re.compile(r"\w[\w.+-]{0,99}", re.ASCII)
 _RESERVED_NAMES = ("control", "root", "state")
 _MAX_LABEL_BYTES = 47
 _OWN_OPTION = re.compile(r"-[dMS]|--(header|key-file|key-slot|label|subsystem|type)(=|$)")
+"""An option of `cryptsetup luksFormat` that a config may not set for an additional disk."""
 _STATE_OPTION = re.compile(r"(?!-)|-[chs]$|--(cipher|hash|key-size)(=|$)")
 """An option that STATE takes, or a word without a dash, such as the value of one."""
 _PCRS = re.compile(r"((1?\d|2[0-3])(,(?!$)|$))*")
@@ -45,6 +46,7 @@ def state_entries(tree: Object) -> list[Object]:
     for entry in storage.get("luks", ()):
         device = entry.get("device", "")
         match = _ROOT.fullmatch(device)
+        # If the config itself creates a partition with that label, the volume is on that one.
         is_root_partition = match is not None and match["label"] not in created
         if is_root_partition or (is_mirrored and device == mirrored_disk.ARRAY):
             entries.append(entry)
@@ -215,7 +217,7 @@ def _volume_problems(entry: Object, _pins: Object) -> Iterator[tuple[str, str]]:
     name = entry.get("name", "")
     if name in _RESERVED_NAMES:
         yield "name", f"the name {name} is reserved for the system: use another"
-    elif "/" not in name and not _NAME.fullmatch(name):
+    elif "/" not in name and not _NAME.fullmatch(name):  # `check_rules` reports a slash.
         yield "name", "a volume needs a name of letters, digits and the characters _ . + -"
     for option in filter(_OWN_OPTION.match, entry.get("options", ())):
         yield "options", f"{option} cannot be changed in `options`"
@@ -223,6 +225,8 @@ def _volume_problems(entry: Object, _pins: Object) -> Iterator[tuple[str, str]]:
 
 def _pins(clevis: Object) -> Object:
     """Return a `clevis` object in which a custom config is replaced with the equivalent keys.
+
+    Those are `tpm2`, `tang` and `threshold`. A custom `tpm2` pin also gives `pcrs` and `bank`.
 
     Raises:
         ValueError: the custom config is invalid, or has no equivalent.

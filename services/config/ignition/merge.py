@@ -32,26 +32,34 @@ def merge(parent: Object, child: Object, kind: str = "Config") -> dict[str, Any]
 
 
 def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> list[Any]:
-    """Merge the list `key` of two objects of the type `kind`. Its items have the type `inner`."""
+    """Merge the list `key` of two objects of the type `kind`. Its items have the type `inner`.
+
+    The parent's items keep their order, and the child's new items follow. Even an empty list of the
+    child is not skipped if it has siblings, because their items can displace the parent's.
+    """
     parent_items = parent.get(key, [])
     child_items = child.get(key, [])
     changes_nothing = not child_items and kind not in schema.SHARED_KEYS
     if (kind, key) in schema.APPENDED or changes_nothing:
         return [*parent_items, *child_items]
     names = [schema.key_of(inner, item) for item in parent_items]
-    new = {schema.key_of(inner, item): item for item in child_items}
+    child_by_name = {schema.key_of(inner, item): item for item in child_items}
     elsewhere = _names_in_siblings(child, kind, key, inner)
     result = []
     for name, item in zip(names, parent_items, strict=True):
-        if name in new:
-            if inner == "Header" and "value" not in new[name]:
+        if name in child_by_name:
+            if inner == "Header" and "value" not in child_by_name[name]:
                 continue  # a child removes a header by omitting its value
-            both = merge(item, new[name], inner) if inner in schema.SPEC_3 else new[name]
+            both = (
+                merge(item, child_by_name[name], inner)
+                if inner in schema.SPEC_3
+                else child_by_name[name]
+            )
             result.append(both)
         elif name not in elsewhere:
             result.append(item)
     known = set(names)
-    return result + [item for name, item in new.items() if name not in known]
+    return result + [item for name, item in child_by_name.items() if name not in known]
 
 
 def _names_in_siblings(child: Object, kind: str, key: str, inner: str) -> set[Any]:

@@ -58,6 +58,7 @@ def check(tree: Object, is_supported: bool, report: Report) -> None:
 
 
 def _check_partitions(storage: Object, disks: list[Object], report: Report) -> None:
+    """Refuse extra partitions on a disk of the mirror, and any other entry for the system disk."""
     for index, disk in enumerate(storage["disks"]):
         if disk in disks:
             adds_partitions = not all(map(_is_generated, disk.get("partitions", ())))
@@ -79,6 +80,7 @@ def _check_other_uses(tree: Object, report: Report) -> None:
 
 
 def _is_generated(partition: Object) -> bool:
+    """Return whether Butane makes this partition for a mirror, and the root is not resized."""
     label = partition.get("label") or ""
     is_resized = label.startswith("root-") and (
         partition.get("sizeMiB") or partition.get("startMiB")

@@ -92,7 +92,10 @@ def check_size(tree: Object, budget: Budget, report: Report) -> None:
 
 
 def _check_duplicates(kind: str, value: Object, path: Path, report: Report) -> None:
-    """Report duplicate entries in a list, or across lists that share a key space."""
+    """Report duplicate entries in a list, or across lists that share a key space.
+
+    Partitions are left to `_check_disk`, which compares both their numbers and their labels.
+    """
     shared_lists = schema.SHARED_KEYS.get(kind, ())
     shared: set[Any] = set()
     for key, entry in schema.SPEC_3[kind].items():
@@ -108,6 +111,7 @@ def _check_duplicates(kind: str, value: Object, path: Path, report: Report) -> N
 
 
 def _check_config(value: Object, _path: Path, version: Version, report: Report) -> None:
+    """Report a file, directory or link at the path of one of the config's units or drop-ins."""
     if version < (3, 0):
         return
     written = set()
@@ -199,7 +203,7 @@ def drop_special_bits(tree: Object, version: Version, report: Report) -> None:
         if version >= (3, 6) or not mode & _SPECIAL:
             continue
         node["mode"] = mode & ~_SPECIAL
-        if not values.decimal_mode(mode):
+        if not values.decimal_mode(mode):  # A mode such as decimal 644 has its own warning.
             report.warn(
                 (*path, "mode"),
                 "setuid/setgid/sticky bits are not supported or functional in spec versions "

@@ -443,7 +443,11 @@ class SchemaFilter:
 
 
 def _quoted_mode_advice(text: str, is_json: bool) -> str:
-    """Say how to write a mode that is in quotes. JSON has no octal numbers, but YAML has."""
+    """Say how to write a mode that is in quotes. JSON has no octal numbers, but YAML has.
+
+    Both "0644" and "644" are taken as octal, and become 420 in JSON and 0644 in YAML. "420" is
+    taken as decimal, so it only loses its quotes.
+    """
     if not (text.isascii() and text.isdigit() and len(text) <= 5):
         return ""
     has_leading_zero = text[0] == "0"

@@ -73,7 +73,11 @@ class Translation:
         return {**old, "config": new}
 
     def _filesystem_roots(self) -> dict[str, str]:
-        """Return the mount point of each filesystem, by name."""
+        """Return the mount point of each filesystem, by name.
+
+        An entry has either `path`, a directory below /sysroot, or `mount`, a device that gets a
+        directory in `MOUNTS`.
+        """
         roots = {"root": ""}
         for index, filesystem in enumerate(self._storage.get("filesystems", [])):
             path: Path = ("storage", "filesystems", index)
@@ -157,6 +161,7 @@ class Translation:
 
     def _file(self, old: Object, path: Path) -> dict[str, Any]:
         new = self._node(old, path)
+        # Without a source, spec 2 writes an empty file, whereas spec 3 keeps the existing content.
         data = {"source": "", **_without_unset(old.get("contents", {}))}
         if not new.pop("append", False):
             overwrite = old.get("overwrite", True)
@@ -248,6 +253,7 @@ class Translation:
 
     def _user(self, old: Object, path: Path) -> dict[str, Any]:
         new = _without_unset(old)
+        # From spec 2.1 on, an empty hash is not unset: it disables login with a password.
         if "passwordHash" in old and self._version > (2, 0):
             new["passwordHash"] = old["passwordHash"]
         create = new.pop("create", None)
@@ -280,7 +286,10 @@ def _without_unset(old: Object) -> dict[str, Any]:
 
 
 def append(first: Object, second: Object) -> dict[str, Any]:
-    """Append one spec 2 tree to another. Lists are concatenated, and later values win."""
+    """Append one spec 2 tree to another. Lists are concatenated, and later values win.
+
+    There are two exceptions: `first` keeps its version, and `ignition.config` is replaced whole.
+    """
     result = dict(first)
     for key, value in second.items():
         before = result.get(key)

@@ -56,11 +56,13 @@ _SYSTEM_DISK = (
 
 
 def _path(path: str) -> str:
+    """Return why a path cannot be written, or "". `rules` reports a relative path."""
     reason = writable_paths.why_unwritable(path) if path.startswith("/") else ""
     return f"{path} cannot be written: {reason}" if reason else ""
 
 
 def _mount_point(path: str) -> str:
+    """Return why nothing can be mounted at a path, or ""."""
     if path in ("/media", "/mnt"):
         return f"nothing can be mounted at {path}: it is a mount point of STATE; mount below it"
     if path == "/srv":  # Unlike /home and /opt, it has nothing that a mount would hide.
@@ -68,7 +70,7 @@ def _mount_point(path: str) -> str:
     if path == "/var":
         return "a separate /var needs an entry in storage.filesystems, and no mount unit"
     reason = writable_paths.why_unwritable(path) if path.startswith("/") else ""
-    if writable_paths.resolve(path).startswith("/var") and reason:
+    if writable_paths.resolve(path).startswith("/var") and reason:  # It is a link such as /home.
         reason = (
             f"it is on STATE, which grows with its disk; mount below {writable_paths.resolve(path)}"
         )
@@ -76,6 +78,7 @@ def _mount_point(path: str) -> str:
 
 
 def _device(device: str) -> str:
+    """Return a refusal if a device is the system disk or one of its partitions, or else ""."""
     match = _BY_LABEL.fullmatch(device)
     system = device == BOOT_DISK or (match and match[1] in _SYSTEM_NAMES)
     return f"{device}: {_SYSTEM_DISK}" if system else ""
@@ -151,6 +154,7 @@ def _exceeded_limits(
 ) -> Iterator[tuple[str, str]]:
     """Yield each key of an object whose value is not supported, with the problem."""
     for key, item in value.items():
+        # The arrays of a mirrored system disk are left to `mirrored_disk.check`.
         is_mirror = key == "raid" and all(array in checked for array in item)
         limit = None if is_mirror else limits.get((kind, key))
         if limit and (problem := limit(item)):

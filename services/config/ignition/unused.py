@@ -43,7 +43,7 @@ def danger(
     elif meaning == "shouldexist" and kind in ("Group", "Partition", "User"):
         result = f"a {kind.lower()} that is to be deleted would be created"
     elif (kind == "Partition" and intended) or (kind in _DISK_KINDS and _erases(entry)):
-        if meaning in _ERASING_KEYS:
+        if meaning in _ERASING_KEYS:  # Ignoring a permission to erase destroys nothing.
             return ""
         result = "a disk would be changed in a way that the config does not intend"
     else:

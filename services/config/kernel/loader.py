@@ -46,6 +46,7 @@ def prepare(config: KernelArguments, cmdline: str, root: Path) -> bool:
         with mounted_esp(root) as esp:
             contents = _contents(config, cmdline, esp, root)
             changed = [_store(esp / name, data) for name, data in contents.items()]
+        # If the files were there already, this boot should have had the arguments.
         if (missing or surplus) and not any(changed):
             raise ConfigError(
                 f"the boot loader has not applied {' '.join(missing or surplus)}; "
@@ -66,11 +67,16 @@ def _differences(config: KernelArguments, cmdline: str) -> tuple[list[str], list
 
 
 def _supplied(config: KernelArguments) -> list[str]:
+    """Return the arguments in the config's own add-ons."""
     return [word for _, data in config.addons for word in addon.arguments_of(data).split()]
 
 
 def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> dict[str, bytes]:
-    """Return the files that the ESP should have. An empty one is to be deleted."""
+    """Return the files that the ESP should have. An empty one is to be deleted.
+
+    The config's own add-ons are stored as they are. The other arguments go both into the unsigned
+    add-on `_OWN` and into a file for GRUB. With Secure Boot, neither of those is written.
+    """
     supplied = _supplied(config)
     stored = _stored(esp)
     is_uefi = (root / "sys/firmware/efi").exists()
@@ -87,6 +93,7 @@ def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> d
     if len(" ".join(words)) > arguments.MAX_BYTES:
         raise ConfigError(f"with the earlier ones, they exceed {arguments.MAX_BYTES} bytes")
     line = " ".join((arguments.MARKER, *words))
+    # GRUB's environment file has this header line, and is padded with `#`.
     block = f"# GRUB Environment Block\nadded={line}\n".encode().ljust(4096, b"#")
     return contents | {
         _FOR_GRUB: block if words else b"",

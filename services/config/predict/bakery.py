@@ -1,4 +1,8 @@
-"""Finds what the extensions of Flatcar's bakery and their sysupdate.d(5) transfers expect."""
+"""Finds what the extensions of Flatcar's bakery and their sysupdate.d(5) transfers expect.
+
+The *bakery* is Flatcar's collection of ready-made system extensions. A *transfer* is a file that
+tells systemd-sysupdate where to download new versions, and where to store them.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _transfer(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
+    # `UNKNOWN` stands for content that would have to be downloaded.
     if UNKNOWN in setup.machine.content(path) and "/noop." not in path:
         note = f"{path} is not checked: if it has Verify=false, as the bakery's do, {_UNSIGNED}"
         yield about_file(path, note, level=Level.INFO)
@@ -49,7 +54,7 @@ def _transfer(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notic
 
 
 def _missing_engines(setup: ProvisionedMachine) -> Iterator[Notice]:
-    """Flatcar has containerd and Docker Engine built in, so its extensions do not bring them."""
+    """Yield the extensions that lack containerd or Docker Engine, which Flatcar has built in."""
     images = {
         path.rpartition("/")[2]: path
         for path in setup.intent.paths

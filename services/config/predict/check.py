@@ -57,9 +57,11 @@ def predict(
         desired = wipes.without_used(given, machine, used)
     erasures = list(_erasures(given, desired, machine))
     core_uid_before = machine.uid(DEFAULT_USER)
+    # `bootcmd` runs first, so the rest of the config can use the accounts that it creates.
     for kind, name in _created_accounts(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
     existing_users = list(_existing_users(desired, machine))
+    # `_apply` changes the simulation. All that is above this line sees the machine before that.
     failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
     arguments = desired.kernel.wanted if desired.kernel else ()
     setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired), arguments)
@@ -105,7 +107,7 @@ def _erasures(
 ) -> Iterator[Notice]:
     """List the disks and the home directories that a config erases."""
     for device, content in wipes.erased(remaining, machine).items():
-        clues = (device.rpartition(" ")[2],)
+        clues = (device.rpartition(" ")[2],)  # For "partition 1 of /dev/sdb", that is /dev/sdb.
         if content:
             yield Notice(wipes.loss(device, content), clues)
         else:
@@ -257,7 +259,7 @@ def _temporary_mounts(desired: DesiredState, setup: ProvisionedMachine) -> Itera
     paths = (entry.path for entry in desired.filesystems if entry.path and entry.kind != "swap")
     for path in paths:
         names = {path, setup.machine.resolve(path)}
-        if path == "/var":
+        if path == "/var":  # preinit mounts a separate /var at every boot.
             continue
         mentioned = setup.words | set(setup.machine.text("/etc/fstab").split())
         if names.isdisjoint(mentioned):

@@ -18,6 +18,7 @@ _EXEC = re.compile(r"Exec(?:Condition|Start|StartPre|StartPost|Reload|Stop|StopP
 _PROGRAM = re.compile(r"""(?P<prefixes>[-@:+!|]*)["']?(?P<program>[^\s"']+)""")
 """The start of a command line. The prefix `-` makes systemd ignore a failure."""
 _SCRIPT = re.compile(r"(?:/\S*/)?(?:bash|sh|python3?)\s+(/[\w./-]+)(?:\s|$)")
+"""A command that gives a script to an interpreter. The group is the script's path."""
 _ADVICE = {
     "containerd": "it comes with the docker extension",
     "docker-compose": "install it in /opt/bin",
@@ -94,6 +95,7 @@ def _account_problem(entry: UnitFileLine, setup: ProvisionedMachine) -> str:
     for name in entry.value.split():
         if name in known or name in _SYSTEMD_ACCOUNTS or is_number(name) or "%" in name:
             continue
+        # Given a program's name, `may_create` tells whether the config's code mentions it.
         if not (setup.may_create("useradd") or setup.may_create("groupadd")):
             return f"the {kind} {name} does not exist{did_you_mean(misspelling_of(name, known))}"
     return ""
@@ -167,6 +169,7 @@ def _second_start(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     others = (setup.texts.get(path, "") for path in setup.units.sources(file.unit))
     if types and types[-1] == "oneshot":  # it may have several
         return
+    # Another drop-in of the config may empty the list.
     if not any(re.search(r"(?m)^ExecStart=\s*$", other) for other in others):
         text = (
             f"{file.unit} cannot start with a second ExecStart=: put an empty ExecStart= before it"

@@ -40,7 +40,7 @@ class Inputs:
 
     def gets(self, pattern: str) -> list[Pair]:
         """Return the pairs that match a pattern of Go's `path.Match`, in which `*` stops at `/`."""
-        parts = pattern.replace("[^", "[!").split("/")
+        parts = pattern.replace("[^", "[!").split("/")  # fnmatch negates a class with `!`.
         literal_prefix = re.split(r"[*?\[]", pattern)[0]
         return [
             Pair(key, self.keys[key])
@@ -52,6 +52,7 @@ class Inputs:
         return sorted(pair.value for pair in self.gets(pattern))
 
     def ls(self, path: str) -> list[str]:
+        """Return the names directly below `path`, and its own last name if it is itself a key."""
         own = {_base(path)} if path in self.keys else set()
         return sorted(own | {name.partition("/")[0] for name in self._below(path)})
 
@@ -72,6 +73,7 @@ class Function:
 
     call: Callable[..., object]
     required: tuple[type, ...]
+    """The type of each required argument. `object` accepts any value."""
     optional: type | None = None
     """The type of further arguments."""
     max_optional: int = 1000

@@ -93,6 +93,10 @@ class Renderer:
         marker.touch()
 
     def _install(self, resource: Resource, content: bytes) -> None:
+        """Stage the content beside its destination, run `check_cmd`, and put it in place.
+
+        The copy in `wanted` is updated too, even if the live file is right already.
+        """
         dest = self._store.live.slot(resource.dest)
         copy = self._wanted.slot(resource.dest)
         mode = resource.mode

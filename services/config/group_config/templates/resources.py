@@ -161,6 +161,7 @@ def _check_template(resource: Resource, path: str) -> Iterator[Notice]:
         yield Notice(text, (path, "check_cmd"))
     for key in dict.fromkeys(template.literal_keys):
         start = re.split(r"[*?\[]", resource.prefix + key)[0]  # up to the first wildcard
+        # The template may read below a listed key, or above one, as `ls "/"` does.
         if not any(
             writable_paths.within(start, listed) or listed.startswith(start)
             for listed in resource.keys

@@ -5,6 +5,7 @@ are found when a config is set and not when a key first takes the template down 
 
 An *action* is what stands between `{{` and `}}`. In `{{ .Name | printf "%s" }}`, it is a *pipeline*
 of two *commands*, and `.Name` and `"%s"` are *operands*. A token of the kind `close` is the `}}`.
+The kind `end` marks the end of the template, whereas the keyword in `{{end}}` is a `word`.
 """
 
 from __future__ import annotations
@@ -94,8 +95,11 @@ class _Parser:
         """The remaining tokens in reverse: [-1] is the next one, and [0] is the end mark."""
         self._result = Template()
         self._variables = ["$"]
+        """The variables that are in scope."""
         self._loops = 0
+        """The number of `range` actions around the present position."""
         self._invoked: dict[str, int] = {}
+        """The first line that names each template, which may be defined further down."""
         self.line = 1
 
     def template(self) -> Template:
@@ -176,6 +180,7 @@ class _Parser:
         return Action(kind, line, value, variables, declares, body, otherwise)
 
     def _named_template(self, kind: str, line: int) -> Action | str:
+        """Parse a `define` or a `template` action, or a `block`, which is both in one."""
         if (token := self._take()).kind != "string":
             raise TemplateError(f"{kind} needs a name in quotes")
         name = _string(token.text)
@@ -223,6 +228,7 @@ class _Parser:
         return value
 
     def _command(self, piped: tuple[Expression, ...]) -> Expression:
+        """Parse one command. `piped` has the previous command of the pipeline, if there is one."""
         first = self._tokens[-1]
         name = self._take().text if first.kind == "word" and first.text not in _CONSTANTS else ""
         if name and name not in FUNCTIONS:

@@ -15,7 +15,9 @@ MAX_TEXT = 16 << 20
 """The limit on a rendered file, and on each string along the way."""
 
 _NUMERIC_VERBS: dict[type, str] = {int: "dxXof", float: "f"}
+"""The verbs for which Python's `%` operator formats a number of each type."""
 _VERB = re.compile(r"%([-+0 ]*)(\d{0,3})(\.\d{1,3})?(.?)", re.DOTALL)
+"""A directive such as `%-8.2f`. The groups are its flags, width, precision and verb."""
 
 
 class TemplateError(Exception):
