@@ -35,8 +35,10 @@ fleet units use only its upper half, so that the two kinds of container do not g
 SINGLE_WRITER = "SingleWriter=true"
 """The `[X-Fleet]` option that keeps fleet from starting a second copy if a machine is cut off."""
 RECORD = "RECORD"
+"""The variable that holds a record which must not be in a unit file; see `has_variables`."""
 _RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
 _CHUNK_CHARS = 1000
+"""How many characters of an encoded record go on one line of its unit file."""
 _HEALTH_INTERVAL_S = 2
 
 
@@ -96,6 +98,7 @@ def text(
             f"ExecStart=/usr/bin/podman run {' '.join(words)}",
             f"ExecStop=/usr/bin/podman stop --ignore --time={process.stop_timeout} {name}",
             f"ExecStopPost=/usr/bin/podman rm --force --ignore {name}",
+            # systemd's default of 90 seconds leaves this margin only for a stop timeout up to 30.
             *([f"TimeoutStopSec={process.stop_timeout + 60}"] if process.stop_timeout > 30 else []),
             *options.limits(container),
         ],
@@ -189,6 +192,8 @@ def _unsupported(component: Component) -> Iterator[str]:
         "Address",
         "Protocol",
     )
+    # Settings are grouped by the version of the stored format that introduced them. `refused` are
+    # the unsupported ones of format 2. None of format 3 is supported.
     yield from (name for name in documents.format_2_fields(template) if name in refused)
     yield from settings.format_3_fields(template.settings)
     has_repeated_port = len(component.mapped_ports) < len(template.ports)
@@ -232,6 +237,7 @@ def _fleet_options(container: Container, component: Component) -> Iterator[str]:
         yield f"Ports={' '.join(str(port.external) for port in container.ports)}"
         names = (f"port{port.internal}:{port.internal}" for port in container.ports)
         yield f"PortNames={' '.join(names)}"
+    # This yields `SINGLE_WRITER` if a volume holds data, unless the file's options exempt the unit.
     yield from volume_options(_volumes(container), component.fleet_options)
     if port := container.health.port:
         # The container's own address reaches ports that are not published, too.

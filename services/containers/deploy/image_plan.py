@@ -56,7 +56,11 @@ class ImagePlan:
         )
 
     def _is_pulled(self, component: Component) -> bool:
-        """Return whether a component's tag is looked up in its registry again."""
+        """Return whether a component's tag is looked up in its registry again.
+
+        If the request names services, only those and the jobs that they depend on are pulled. If it
+        only amends them, as `gear set-env` does, nothing is.
+        """
         if not (named := self.request.services):
             return self.request.pull or component.pull
         if self.request.amends:
@@ -72,6 +76,7 @@ class ImagePlan:
         sources the same image ID as before, so the move does not also become an update.
         """
         was_on = {instance.id: instance.on for instance in self.record.deployed.instances}
+        # By image name and architecture: the machine that has built the image, and the image's ID.
         built: dict[tuple[str, str], tuple[SurveyedHost, str]] = {}
         for instance in self.wanted.instances:
             component = self.wanted.components[instance.component]
@@ -124,7 +129,7 @@ class ImagePlan:
 
         This does not apply if the user asks for the image: with `--pull`, with the component's own
         `pull`, by building it, or by changing its name in the file. `ids` has the ID that each
-        instance's tag names now.
+        instance's tag names now. A pull that a timer has started does not count as asking.
 
         A request that only amends a project, as `gear set-env` does, follows no tag at all.
         """

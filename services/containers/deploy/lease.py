@@ -18,7 +18,8 @@ LEASE_S = 20
 def held(client: Client, name: str, serials: Mapping[Host, int]) -> Iterator[None]:
     """Hold a lease on each host, provided that its record still has the given serial number.
 
-    Leases are taken in the order of `serials`, so that one of two commands gets all of them.
+    Leases are taken in the order of `serials`. All commands must use the same order, so that two of
+    them cannot each get some of the leases, and both fail.
     """
     path = f"/deployment/{name}/lease"
     token = os.urandom(16).hex()
@@ -30,7 +31,8 @@ def held(client: Client, name: str, serials: Mapping[Host, int]) -> Iterator[Non
 
     def renew(host: Host) -> None:
         while not done.wait(LEASE_S / 4):
-            client.each([host], take)  # A host that is away also fails the change itself.
+            # `each` does not raise a host's error. If a host is away, the change itself will fail.
+            client.each([host], take)
 
     def release(host: Host) -> None:
         if renewals[host].is_alive():

@@ -29,6 +29,9 @@ class Network(NamedTuple):
         """Return a hand-made link that leads to the same service after both ends may have moved.
 
         `was_on` and `now_on` are the old and the new machine of the container that has the link.
+        For example, web-1 and db-1 are on host1, and the user has linked web-1 to localhost:4000,
+        which db-1 publishes. If db-1 moves to port 4002 of host2, so does the link's target. If
+        web-1 moves instead, the target becomes port 4000 at host1's address.
         """
         is_local = link.to_host == "localhost" or link.to_host.startswith("127.")
         named = (
@@ -42,10 +45,10 @@ class Network(NamedTuple):
             for deployed in self.record.deployed.instances
             for mapping in deployed.ports
         }
-        service = published.get((old_machine, link.to_port))
+        linked_port = published.get((old_machine, link.to_port))
         for instance in self.wanted.instances:
             for mapping in instance.ports:
-                if (instance.id, mapping.internal) == service:
+                if (instance.id, mapping.internal) == linked_port:
                     machine = instance.on
                     port = mapping.external
         target_stayed = (machine, port) == (old_machine, link.to_port)
@@ -73,17 +76,21 @@ class Network(NamedTuple):
 def link_address(target: SurveyedHost, peers: Sequence[SurveyedHost], stored: str) -> str:
     """Return the name or address at which the `peers` reach a machine, or "" if it has none.
 
-    The user's name for it may be `localhost`, an ssh alias or a tunnel, and then does not count.
+    The first choice is `stored`, the address in the record. The second is the name that the user
+    has typed, which is of no use if it is `localhost`, an ssh alias or a tunnel. The last is one of
+    the machine's own IP addresses.
     """
     own = [str(interface.ip) for interface in target.addresses]
 
     def works(name: str, *, allow_nat: bool) -> bool:
+        """Return whether each peer resolves a name to addresses that lead to the machine."""
         answers = [[name] if is_ipv4(name) else peer.resolved.get(name, ()) for peer in peers]
         resolved = {address for answer in answers for address in answer}
         usable = all(answers) and not any(address.startswith("127.") for address in resolved)
         return bool(name) and usable and (allow_nat or resolved.issubset(own))
 
     # An address that is not the machine's own may lead to it through NAT, if the user has typed it.
+    # But one with an SSH port, such as 192.0.2.7:2222, may forward only that port.
     typed = "" if target.host.is_local else target.host.name
     if works(stored, allow_nat=stored == typed):
         return stored

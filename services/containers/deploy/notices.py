@@ -117,7 +117,7 @@ def _may_be_former(other: Record, request: DeployRequest, wanted: Description) -
     services = set(other.deployed.components) or removed
     is_gone = other.origin.startswith("/") and not os.path.exists(other.origin)
     has_moved = is_gone and services == wanted.components.keys()
-    # `current_hosts` has a machine with each volume's name or directory's path.
+    # `current_hosts` has pairs of a machine and either a volume's name or a directory's path.
     has_volumes = any(not place.startswith("/") for _, place in other.current_hosts)
     is_related = other.origin == request.origin or (has_moved and request.has_derived_name)
     return is_related and bool(other.current or has_volumes)

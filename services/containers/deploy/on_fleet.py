@@ -234,7 +234,10 @@ def _renamed_volumes(wanted: Description, deployed: Description) -> Iterator[Fac
 def _steps(
     wanted: Description, before: Mapping[str, _Step], units: Mapping[str, Unit], domain: str
 ) -> list[_Step]:
-    """Return a step for each instance, in start order, and then the deletions."""
+    """Return a step for each instance, in start order, and then the deletions.
+
+    `before` is the result of `_deployed`, and `domain` is the cluster's DNS domain, for links.
+    """
     used_uids = {fleet_unit.first_uid(unit.text) for unit in units.values()}
     free_uids = (uid for uid in fleet_unit.FIRST_UIDS if uid not in used_uids)
     steps = []
@@ -423,13 +426,14 @@ def _start(cluster: FleetCluster, step: _Step, timeout: float) -> None:
     healthy, `await_healthy` raises Slow.
     """
     deadline = time.monotonic() + timeout
-    _put_variables(cluster, step)
+    _put_variables(cluster, step)  # Those stored before the first step may have expired.
     if not fleet_unit.can_write_data(step.text):
         cluster.start(step.unit, step.text, timeout)
     elif step.action is Action.UPDATE:
         cluster.put(step.unit, step.text, "launched")
         cluster.await_healthy(step.unit, step.text, deadline)
     else:
+        # The unit is new or unchanged, so fleet has no old version to put back.
         try:
             cluster.start(step.unit, step.text, timeout)
         except FleetError:

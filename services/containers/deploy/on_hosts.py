@@ -99,6 +99,7 @@ class _Deployment:
         """The keys of this run's once-only warnings, whether or not an earlier run gave them."""
         self._record = inspect_hosts(scope, request)
         self._said = self._warn_once(request.warnings)
+        """The warnings about the file that have been printed, and that the report lists too."""
         self._wanted = self._with_files(_placed(scope, self._record, request))
         self._data = Data(self._wanted, self._record, self._machines, request.overrides)
         self._images = ImagePlan(client, request, self._wanted, self._record, self._machines, say)
@@ -220,6 +221,7 @@ class _Deployment:
             return self._request.links
         current = self._record.current
         previous = self._record.rollback_target()
+        # An instance that had no links in the previous version loses them by an empty entry.
         cleared: dict[str, tuple[Link, ...]] = dict.fromkeys(current.links, ()) if current else {}
         return cleared | dict(previous.links)
 
@@ -293,6 +295,8 @@ class _Deployment:
                 # `former_places`. If it has never served, /srv/a is still current.
                 unserved = rollout.never_served
                 kept = places_of(mount for mount in stored.mounts if mount.instance in unserved)
+                # The store may hold `after` already, so the old versions are put back. What
+                # the rollout has recorded about moved volumes stays, for the undo to correct.
                 store.record = replace(
                     store.record,
                     current=stored.current,

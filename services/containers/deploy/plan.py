@@ -40,7 +40,9 @@ _SETTINGS = {
     "environment_id": "environment",
     "after": "start order",
 }
+"""The attributes of a `Container` that are compared, each with the reason shown if it differs."""
 _RECREATED = "--force-recreate"
+"""The reason of a step that replaces a container even if nothing differs."""
 
 
 class Action(Enum):
@@ -80,6 +82,7 @@ class Step:
     is_job: bool = False
     """Whether the container is a release step, which is not installed."""
     create_paths: Sequence[str] = ()
+    """The mounted directories that the host creates if they are missing."""
     overrides: Collection[Override] = ()
     keeps_image: bool = False
     """Whether the container keeps its image, which is then asked for by ID and not by tag.
@@ -322,7 +325,11 @@ def _mark_runs_and_restarts(
 
 
 def _paths_to_create(wanted: Description, container: Container) -> list[str]:
-    """Return a container's mounts that are, or are above, a directory that any service may make."""
+    """Return the mounted directories of a container that the host may create.
+
+    Each is in the `create_paths` of some service, or is a parent of one. For example, if any
+    service may create /srv/app/data, this container may create /srv/app/data or /srv/app.
+    """
     creatable = [
         f"{path}/" for component in wanted.components.values() for path in component.create_paths
     ]

@@ -153,7 +153,11 @@ class Record:
         return replace(self, current=revision, previous=self.current)
 
     def limited_to(self, services: Collection[str]) -> Record:
-        """Return a record whose previous version differs from the current only in `services`."""
+        """Return a record whose previous version differs from the current only in `services`.
+
+        A rollback with that record takes back only those services. Each gets its previous settings,
+        image and links, but keeps its present instances. Raises Conflict if nothing would change.
+        """
         current = self.current or Revision()
         previous = self.rollback_target()
         components = dict(current.description.components)
@@ -211,7 +215,7 @@ def to_json(record: Record) -> dict[str, Any]:
 
 
 def _format(record: Record) -> int:
-    """Return the lowest format that can express the record. `format_2_fields` need format 2."""
+    """Return the lowest format that can express the settings of both versions."""
     if any(map(file_format.format_3_fields, record.descriptions)):
         return 3
     return 2 if any(map(file_format.format_2_fields, record.descriptions)) else 1

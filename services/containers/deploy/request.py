@@ -16,7 +16,7 @@ from services.containers.model.link import Link
 from services.lib.errors import StrakeError
 
 DEFAULT_TIMEOUT_S = 300
-"""For a download, and for a fleet unit."""
+"""How long to wait for a download, or for a fleet unit, if the user passes no `--timeout`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class DeployRequest:
     recreated: frozenset[str] = frozenset()
     """The services that are replaced even if nothing differs."""
     is_scheduled: bool = False
-    """Whether a timer asks for `pull`, so that no image comes back that was undone."""
+    """Whether a timer, not the user, asks for `pull`. A rejected image is then not tried again."""
     overrides: frozenset[Override] = frozenset()
     warnings: Sequence[str] = ()
     """The warnings that reading the file has given."""
@@ -86,6 +86,8 @@ class DeployRequest:
         old = record.deployed.components
         kept = _kept_inactive(wanted, record.deployed, installed)
         components = dict(wanted.components) | {name: old[name] for name in sorted(kept)}
+        # Drop the dependencies on services that are left out, and carry over the variables from
+        # `gear set-env`, unless this request is itself such an amendment.
         if wanted.is_project:
             for name, component in components.items():
                 needs = tuple(other for other in component.depends_on if other in components)

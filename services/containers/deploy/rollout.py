@@ -185,7 +185,11 @@ class Rollout:
         return warnings + self._verify_rest(changes)
 
     def _prepare(self, changes: Sequence[Step]) -> None:
-        """Have each host create its new containers together, unless one needs another's place."""
+        """Have each host create its new containers in one batch, without starting them.
+
+        A container is left out if its data has yet to be copied or compared, or if it needs a port,
+        an address or a name that an installed container still has.
+        """
         installed = [
             (step.machine, step.installed.container) for step in self.steps if step.installed
         ]
@@ -314,6 +318,7 @@ class Rollout:
         try:
             return self._verify_started(due, Unattended=due)
         except ApiError as error:
+            # An error about an unhealthy container has a `command`, which shows its log.
             if error.command and not isinstance(error, Slow):
                 error.advice = f"if it needs another service, add depends_on; or {error.advice}"
             raise

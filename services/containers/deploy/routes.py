@@ -8,7 +8,8 @@ There are three groups:
    where the deployment's containers and volumes are.
 
 While a command changes a deployment, it holds a *lease*: a lock that expires unless it is renewed,
-so that a killed command does not block the next one for long.
+so that a killed command does not block the next one for long. During the lease, the host keeps each
+container that is replaced or deleted, for an undo. `supervisor.settle` removes those afterwards.
 """
 
 from __future__ import annotations
@@ -131,6 +132,8 @@ def inspect(request: Request) -> Response:
             "Volumes": inventory.all_volumes(),
             "Mounts": _all_mounts(),
             "Aliases": _all_aliases(),
+            # The zeros and the empty list fill the positions that earlier releases of gear expect.
+            # Two hosts report the same `identity` if they see one directory on shared storage.
             "Contents": {
                 source: [found.files, 0, found.identity, 0, [], storage.loss(source)]
                 for source, found in contents.items()
@@ -144,6 +147,7 @@ def inspect(request: Request) -> Response:
 
 
 def _all_mounts() -> list[list[object]]:
+    """Return the fields of a `survey.Mount` for each mount of each container."""
     return [
         [container.name, container.image, *mount, mount.path in container.image_volumes]
         for container, *_ in store.records()
@@ -152,6 +156,7 @@ def _all_mounts() -> list[list[object]]:
 
 
 def _all_aliases() -> list[list[object]]:
+    """Return the fields of a `survey.NetworkMember` for each network of each container."""
     return [
         [container.name, joined.name, joined.aliases]
         for container, *_ in store.records()
@@ -297,6 +302,7 @@ def remove_volume(request: Request) -> Response:
         if users:
             raise Conflict(f"the volume {name} stays, because {min(users)} uses it")
         if deployment := request.query.get("deployment"):
+            # The deleted containers that are kept for an undo would still hold the volume.
             supervisor.settle(supervisor.kept_during(_lease_of(deployment)))
         if name in inventory.all_volumes():
             done = podman.run("volume", "rm", name, check=False)
@@ -359,6 +365,7 @@ def _maintaining_holds(request: Request, path: Path, document: object) -> Iterat
     taken only if the two records have different images, or if new containers have been deployed.
     """
     old = _document(path)
+    # A run claims containers before it creates them, and drops those claims when it has ended.
     has_new_containers = deployments.claims(old) - deployments.claims(document)
     old_images = deployments.deployed_images(old)
     images = deployments.deployed_images(document)
@@ -376,6 +383,7 @@ def _pending(container: Container) -> Iterator[str]:
     # that replacement has not ended.
     if is_unfinished(container, variables) or network.process_of(canary_name(container.name)):
         yield "unfinished change"
+    # Its unit is from an older gear, and removes the container at each stop. A new unit keeps it.
     if is_quadlet(container.name):
         yield "kept container"
     if has_newer_variables(container.name):

@@ -201,6 +201,7 @@ def volumes_of(client: Client, machine: SurveyedHost) -> frozenset[str]:
 def contents_of(client: Client, machine: SurveyedHost, source: str) -> Contents:
     """Return what a volume or a directory has now."""
     response = client.request(machine.host, "POST", "/deployments/inspect", {"Contents": [source]})
+    # `routes.inspect` describes this list, some of whose positions are unused.
     files, _, identity, *_, loss = response.data["Contents"][source]
     return Contents(files, response.data["LastWrites"][source], identity, is_unmounted=bool(loss))
 

@@ -172,6 +172,7 @@ class Undo:
 
     def _has_taken_mount(self, step: Step) -> bool:
         installed = step.installed
+        # A container that was stopped used none of its mounts, so all of them count as gained.
         old_mounts = installed.container.mounts if installed and installed.running else ()
         gained = [
             mount
@@ -225,6 +226,7 @@ class Undo:
             self.say(f"warning: {name} stays stopped until `gear start {name}`: {reason}")
             container = replace(container, started=False)
         must_run = old.running and container.started
+        # An installation never stops a container that is started, even if `Started` is false.
         if not must_run and not self._is_deleted(machine, name):
             self.hosts.call(machine, "PUT", f"{name}/stopped")
         body = plan.request(container, old.variables, exact=True)

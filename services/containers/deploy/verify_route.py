@@ -125,9 +125,10 @@ def _may_be_migrating(container: Container) -> bool:
 def _problems(container: Container, role: str, *, is_unattended: bool) -> list[str]:
     """Return the warnings about a container that has passed the wait for its role.
 
-    A container that looks like a job gets a warning if it has not exited. A `Started` or `Needed`
-    container gets no other. One that is `Affected` or among the `Others` must still be running, and
-    its links must work. Only the `Others` were not awaited, so their health check runs here.
+    A container looks like a job if it may finish, is never restarted and listens on no port. It
+    gets a warning, because it has not exited in time. A `Started` or `Needed` container gets no
+    other warning. One that is `Affected` or among the `Others` must still be running, and its links
+    must work. Only the `Others` were not awaited, so their health check runs here.
     """
     is_job = is_unattended and container.may_finish and container.settings.restart == "no"
     if is_job and not health.listens(container):

@@ -1,7 +1,8 @@
 """Turn a description's link rules into the links of its instances. There is no I/O.
 
 As in geard, gear's predecessor, each linked port of an instance has one local address, which is the
-same in every container that links to it.
+same in every container that links to it. For example, web-1 and web-2 both reach port 5432 of db-1
+at 127.0.0.1:5432, and that of db-2 at 127.0.0.1:5433.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ class _Demand(NamedTuple):
     """What the links to one port of a component ask of its local addresses."""
 
     non_local: bool = False
+    """Whether the addresses start at 192.168.1.1, and not at 127.0.0.1."""
     port: int = 0
     """The port that all instances must share, or 0."""
 
@@ -98,6 +100,7 @@ def links_of(description: Description, source: Instance, locate: Locate) -> tupl
 
 
 def _ports(description: Description, rule: LinkRule) -> Mapping[int, int]:
+    """Return each port that a rule links, with its alias: the local port it asks for, or 0."""
     public = description.components[rule.to].mapped_ports
     return rule.ports or {port.internal: 0 for port in public}
 
