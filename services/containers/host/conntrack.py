@@ -24,14 +24,18 @@ _REQUEST = 0x1
 _ACK = 0x4
 _DUMP = 0x300
 _HEADER = struct.Struct("=IHHII")
+"""A netlink message's length, type, flags, sequence number and port ID."""
 _ATTRIBUTE = struct.Struct("=HH")
+"""An attribute's length, which includes this header, and its type."""
 _FAMILY_BYTES = 4
+"""The size of `struct nfgenmsg`, which precedes the attributes. Zeros mean all address families."""
 # The types of nested attributes. An entry has the original direction of its flow, which has the
 # addresses and the protocol. The protocol has its number and the ports.
 _ORIGINAL = 1
 _ADDRESSES = 1
 _PROTOCOL = 2
 _DESTINATIONS = {2: socket.AF_INET, 4: socket.AF_INET6}
+"""The types of the attribute with the destination address, each with its address family."""
 _NUMBER = 1
 _DESTINATION_PORT = 3
 
@@ -63,7 +67,11 @@ def udp_destination(entry: bytes, ports: Collection[int]) -> str:
 
 
 def _ask(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[bytes]:
-    """Send a request, and yield the entries of its response. A flow may have ended meanwhile."""
+    """Send a request, and yield the entries of its response.
+
+    The response ends with a negated errno, or 0. ENOENT is ignored, because a flow may have ended
+    before it is deleted.
+    """
     kernel.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | flags, 0, 0) + body)
     while True:
         data = kernel.recv(1 << 16)

@@ -113,7 +113,10 @@ def provide(group: str) -> bool:
 
 
 def write_all(texts: Mapping[PurePosixPath, str]) -> bool:
-    """Write those of gear's own files that are missing or outdated, and return whether any were."""
+    """Write those of gear's own files that are missing or outdated, and return whether any were.
+
+    Each text must start with a line break, which ends the comment that is put before it.
+    """
     written = False
     for path, text in texts.items():
         data = f"# gear writes this file, and replaces edits.{text}".encode()

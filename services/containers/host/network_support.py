@@ -69,6 +69,12 @@ watch() {
 
 "$@"
 """
+"""The text of `SCRIPT`. Its arguments name one of its functions, as in `sh SCRIPT watch`.
+
+A container's unit calls `isolate` for each of its networks. `SERVICE` runs `watch`, which restores
+the firewall rules after a command such as `nft flush ruleset`. If an earlier reconnection still
+holds the lock, `watch` waits for it, and then reloads the networks of all containers.
+"""
 _SERVICE = f"""
 [Unit]
 Description=Firewall rules of gear's networks

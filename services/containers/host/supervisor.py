@@ -23,6 +23,7 @@ SCRIPT = paths.DEFINITIONS.parent / "gear-container.sh"
 TARGET = "gear-containers.target"
 _PARALLEL_RUNS = 8
 _ABANDONED_S = 60
+"""A deployment that has not renewed its lease for this long is taken to have been killed."""
 
 _SCRIPT = r"""
 # Usage: gear-container.sh start|stop|ended|create|remove|settle|await NAME, or "hook" in OCI hooks.
@@ -190,6 +191,19 @@ case $verb in remove | settle | hook) ;; *) . @DEFINITIONS@/ctr-$name.sh ;; esac
 is_tag_current=$3
 $verb && { [ $verb != start ] || : >$run.started; }
 """
+"""The text of `SCRIPT`. Each verb is one of its functions.
+
+The variables and functions that it does not define, such as `$image` and `podman_create`, come from
+the container's file of settings. It keeps a container's state in the files /run/ctr-NAME.SUFFIX:
+
+    pid, conmon  the process IDs of the container and of conmon, podman's monitor for it
+    main         the process ID that systemd follows
+    checked      gear has just checked the data; see `mark_checked`
+    undoable     a replaced container is to be set aside, and not removed
+    adopted      podman has started the container outside its unit, which is to take charge of it
+    started      the unit's start has succeeded
+    stopping     the unit itself is stopping the container
+"""
 _TARGET = """
 [Unit]
 Description=Scopes of gear's containers
@@ -220,6 +234,8 @@ def create(names: Sequence[str], *, with_current_tag: Sequence[str] = ()) -> Non
     """Bring stopped containers into line with their files, all at once.
 
     A failure is left to the container's unit, which tries again at its start, and reports it.
+    `with_current_tag` names the containers whose image tag is known to point to their image ID, so
+    that the script need not ask podman.
     """
 
     def create_one(name: str) -> None:
@@ -267,7 +283,10 @@ def undoable(name: str) -> Iterator[None]:
 
 
 def keep_during(lease: Path, names: Collection[str]) -> None:
-    """Keep the containers that a deployment replaces or deletes, as long as it has its lease."""
+    """Keep the containers that a deployment replaces or deletes, as long as it has its lease.
+
+    Each `undoable_file` becomes a symbolic link to the lease, so its time is the last renewal's.
+    """
     settle(names)
     for name in names:
         paths.real(paths.undoable_file(name)).symlink_to(lease)

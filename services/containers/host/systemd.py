@@ -143,7 +143,8 @@ def memory_limit(unit: str) -> int:
 def last_error(unit: str, container: str, since: float, container_id: str = "") -> str:
     """Return podman's error, or else the container's last line of output, since a Unix time.
 
-    The ID tells a container from the one that it has replaced.
+    The output is found by `container_id` if that is given, because the container that this one has
+    replaced had the same name.
     """
     proc.run(["journalctl", "--sync"], check=False, timeout=_TIMEOUT_S)
     argv = ["journalctl", "--quiet", "--output=cat", "--lines=20", f"--since=@{since:.6f}"]

@@ -27,7 +27,11 @@ DNS_PORT_HINT = (
 _RESERVED_PORTS = frozenset({4001, 7001})
 """etcd's legacy ports, which are free until etcd starts."""
 _FIRST_UIDS = range(0x70000000, 0x7FFD0000, UID_COUNT)
-"""Neither systemd-nspawn nor `podman --userns=auto` picks from these. Builds use the next."""
+"""The host's UIDs at which the user namespace of an isolated container can start.
+
+Neither systemd-nspawn nor `podman --userns=auto` picks from these. Builds use the range that starts
+where this one ends.
+"""
 
 
 def assign_ports(

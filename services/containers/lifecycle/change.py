@@ -359,7 +359,7 @@ class Change:
         if self._reloaded:
             systemd.reload()
         if old and self._launched and not self._was_up and not is_quadlet(old.name):
-            supervisor.create([old.name])
+            supervisor.create([old.name])  # `docker start` must not find the failed version.
         if old and self._was_up:
             self._try_to_run_again(old)
 
@@ -427,7 +427,11 @@ def save_variables(
 
 
 def needs_reload(changed: Collection[PurePosixPath]) -> bool:
-    """Return whether systemd must read one of these files. Most links matter only at boot."""
+    """Return whether systemd must read one of these files.
+
+    It never reads a container's settings or variables, and needs the symbolic links that enable
+    services only at boot.
+    """
     at_boot = paths.UNITS / "multi-user.target.wants"
     return any(
         path.parent not in (at_boot, paths.DEFINITIONS, paths.VARIABLE_FILES) for path in changed

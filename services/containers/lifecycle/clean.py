@@ -91,7 +91,7 @@ def _findings(progress: Progress) -> Iterator[Finding]:
 def _unused_images_and_volumes(names: Sequence[str], pinned: set[str]) -> Iterator[Finding]:
     records = store.records()
     are_all_readable = len(records) == len(names)
-    if are_all_readable:
+    if are_all_readable:  # Otherwise, a damaged record may need any of the images.
         for image_id in sorted(pinned - holds.needed_images()):
             problem = f"the image {image_id[:12]} is pinned, but no container needs it"
             yield Finding(problem, partial(local_images.unpin, [image_id]))
@@ -109,6 +109,7 @@ def _temporary_files() -> Iterator[Finding]:
     patterns |= dict.fromkeys((paths.RECORDS, paths.ENVIRONMENTS, paths.VARIABLE_FILES), ".*")
     for directory, pattern in patterns.items():
         for path in inventory.listed(directory, pattern):
+            # An atomic write goes through a temporary file whose suffix has 12 random hex digits.
             if path.suffix == BACKUP_SUFFIX or re.fullmatch(r"\.[0-9a-f]{12}", path.suffix):
                 yield Finding(f"{path} is left from an unfinished change", paths.real(path).unlink)
 
@@ -128,6 +129,7 @@ def _check(
     if used:
         for volume in sorted(used.difference(inventory.all_volumes())):
             yield Finding(f"the volume {volume} of {name} is gone; bring it back with gear restore")
+    # `docker stop` disables the unit, so its files then differ from the record on purpose.
     if inventory.is_stopped_by_owner(container):
         return
     variables = store.find_variables(container.environment_id) or {}

@@ -12,6 +12,8 @@ A *place* is the directory to which a mounted path leads through symbolic links.
 container mounts the place that gear has last checked. For example, the user changes the link
 /srv/db from /mnt/a to /mnt/b. A reboot still mounts /mnt/a. `gear restart` compares both places,
 and moves to /mnt/b unless that would lose the data.
+
+A *server directory* is a mount that the image declares as a volume, or a known database's path.
 """
 
 from __future__ import annotations
@@ -252,6 +254,7 @@ def _second_servers(container: Container, *, with_stopped: bool) -> Iterator[tup
         # `is_exact` means that the writer mounts this very directory. One that mounts a parent or a
         # subdirectory is a second server only if the mount is a server directory.
         is_same_data = writer.is_exact or container.is_server_directory(mount)
+        # Earlier releases stored some allowed writers by their image, as `SOURCE:image NAME`.
         allowances = {
             _allowance(mount, writer),
             *(f"{mount.source}:image {name}" for name in theirs),

@@ -42,7 +42,8 @@ def update(name: str, variables: Variables, progress: Progress, *, reset: bool) 
         identifier = resolve(name)
         kept = {} if reset else store.find_variables(identifier) or {}
         save_variables(transaction, identifier, environment.checked({**kept, **variables}))
-        # A rollback undoes an install, and not a password that was changed afterwards.
+        # A rollback undoes an install, and not a password that was changed afterwards. So the
+        # variables that it would restore get this change too. After a reset, it restores none.
         for record in store.records():
             uses_environment = record.container.environment_id == identifier
             if uses_environment and record.previous_variables is not None:

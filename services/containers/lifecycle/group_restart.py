@@ -68,6 +68,7 @@ def _only_needs_restart(container: Container) -> bool:
         or is_quadlet(container.name)
     )
     # The connections of a socket-activated container must be diverted during its restart.
+    # A container without stable addresses must get them from `operations.start`.
     is_plain = container.has_stable_address and not container.socket_activated
     return bool(
         is_running and is_plain and not (is_outdated or storage.missing_directories(container))

@@ -187,6 +187,7 @@ def verdicts(containers: Iterable[Container]) -> dict[str, str]:
         if _port_problem(container):
             by_name[container.name] = "unhealthy"
         else:
+            # podman has no verdict on a container whose only check is that of its port.
             by_name[container.name] = of_podman.get(container.podman_name, "healthy")
     return by_name
 

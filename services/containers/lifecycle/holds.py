@@ -97,8 +97,9 @@ def _update(without: Collection[str]) -> None:
 def _wanted() -> dict[str, set[str]]:
     """Return the images to hold, each with the volumes that are held with it.
 
-    A started container's image needs no hold, but its volumes do: `docker stop` bypasses gear. A
-    deployment's new containers get theirs together at its end.
+    A started container's image needs no hold, but its volumes do, because the user may stop it with
+    `docker stop`, unseen by gear. The volumes of the containers that a deployment is still creating
+    are left out. They get their holds together, when the deployment ends.
     """
     records = store.records()
     claimed = deployments.all_claims()

@@ -1,4 +1,9 @@
-"""Find the files and volumes that belong to containers, whether or not those have a record."""
+"""Find the files and volumes that belong to containers, whether or not those have a record.
+
+The *derived* files are those that gear writes from a record: the container's units, their boot
+links, and the files with its settings and variables. A further unit of web has a name such as
+ctr-web:update.service.
+"""
 
 from __future__ import annotations
 

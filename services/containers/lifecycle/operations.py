@@ -71,6 +71,7 @@ DELETE_HOOKS: Sequence[tuple[str, str]] = (
 """The modules and functions that are called with the name of each deleted container."""
 _CONTROLLERS = PurePosixPath("/sys/fs/cgroup/cgroup.controllers")
 _RUNTIME_MOUNTS = ("/dev", "/proc", "/sys")
+"""The paths that the container runtime mounts in every container."""
 
 
 class Result(NamedTuple):
@@ -165,7 +166,7 @@ def change_over(progress: Progress) -> None:
                 except (StrakeError, OSError) as error:
                     progress(f"warning: {container.name} keeps its Quadlet file: {error}")
         systemd.reload()
-        # The start jobs of this boot were queued for the Quadlet units, which did not want this.
+        # This boot's start jobs were queued for the Quadlet units, which do not pull in the target.
         systemd.begin_restart(supervisor.TARGET)
 
 
@@ -525,7 +526,7 @@ def _install(
             timeout=request.timeout,
         ).apply()
     inventory.remove_leftovers([canary_name(name)])
-    if request.history:
+    if request.history:  # The install that is undone may have released the previous image.
         _pin_previous_image(record)
     return Result(new, changed=started or record != before, started=started)
 
@@ -692,6 +693,7 @@ def _completed(
 
 
 def _peer_names(container: Container, others: Sequence[Container]) -> tuple[tuple[str, str], ...]:
+    """Return (name, `container_name`) for each of a container's peers that has such a name."""
     return tuple(
         (other.name, other.container_name)
         for other in others
@@ -799,7 +801,7 @@ def _save_without_restart(before: Record, new: Container) -> None:
     """Write the files and the record for `new`, without starting or stopping anything."""
     variables = store.find_variables(new.environment_id) or {}
     files = units.derive(new, variables)
-    if inventory.is_stopped_by_owner(new):
+    if inventory.is_stopped_by_owner(new):  # `docker stop` has disabled the unit, and it stays so.
         files = {
             path: content for path, content in files.items() if path not in service.boot_links(new)
         }

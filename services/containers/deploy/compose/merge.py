@@ -1,6 +1,7 @@
 """Join two Compose files, as the specification's chapter "Merge and override" says.
 
-Lists are only appended here. Their readers keep the last element for each name or target.
+Lists are only appended here. The code that reads them later keeps the last element for each name or
+target.
 """
 
 from __future__ import annotations
@@ -12,9 +13,13 @@ from services.containers.deploy.compose.document import OVERRIDE, RESET, Value
 from services.lib.text import yamltext
 
 _REPLACED = ("command", "entrypoint", "healthcheck.test")
+"""The keys of a service whose later value replaces the earlier one, even if both are lists."""
 _ASSIGNMENTS = ("environment", "labels", "sysctls", "build.args", "extra_hosts")
+"""The keys that take a mapping or a list of `NAME=VALUE`. Both sides are merged as lists."""
 _LISTS = ("dns", "dns_opt", "dns_search", "env_file", "tmpfs")
+"""The keys whose single value counts as a list of one."""
 _NAMED = ("depends_on", "networks", "build")
+"""The keys with a short form, which is expanded to a mapping before it is merged."""
 _MAX_DEPTH = 10
 """No key that gear reads is deeper."""
 
@@ -95,6 +100,7 @@ def _long_form(value: Value, field: str) -> Value:
 
 
 def _text(place: Value, text: str) -> Value:
+    """Return a new scalar with the file and line of `place`, as `_list` and `_mapping` do too."""
     return replace(place, node=yamltext.Scalar(place.line, text, plain=False, source=place.file))
 
 

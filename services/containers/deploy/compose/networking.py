@@ -15,12 +15,14 @@ _PORT = re.compile(
     r"(?:(?:(?P<address>\[[^\]]+\]|[0-9a-fA-F:.]*):)??(?P<published>[0-9-]*):)?"
     r"(?P<target>[0-9-]+)(?:/(?P<protocol>\w+))?"
 )
+"""`[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`, as in `[::1]:8080:80/udp`. A port may be a range."""
 _PORT_FORM = "write [ADDRESS:]HOST:CONTAINER[/udp]"
 _MAX_PORTS = 2000
 _MTU = "com.docker.network.driver.mtu"
 _IPV6 = "com.docker.network.enable_ipv6"
 _BRIDGE_NAME = "com.docker.network.bridge.name"
 _ALWAYS_ON = [f"com.docker.network.bridge.enable_{feature}" for feature in ("icc", "ip_masquerade")]
+"""The options for traffic between containers, and for outgoing NAT. Both must stay on."""
 
 
 def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
@@ -33,7 +35,7 @@ def addressing(fields: Mapping[str, Value]) -> dict[str, Any]:
             switch.refuse("gear cannot turn this off")
     subnets = _subnets(fields)
     ipv6 = fields.get("enable_ipv6") or options.get(_IPV6)
-    has_ipv6 = bool(ipv6 and ipv6.flag())
+    has_ipv6 = bool(ipv6 and ipv6.flag())  # Without it, IPv6 subnets are dropped.
     return {
         "Ipv6": has_ipv6,
         "Subnets": [subnet for prefix, subnet in subnets.items() if has_ipv6 or ":" not in prefix],
@@ -72,6 +74,7 @@ def joined(
             (value or service).refuse(f"{name!r} is not among the networks at the top of the file")
             continue
         aliases = own.pop("aliases").texts() if "aliases" in own else []
+        # With the aliases taken out, only `ipv4_address` and `ipv6_address` are left.
         addresses = list(filter(None, (address.text() for address in own.values())))
         networks.append(
             {
@@ -126,7 +129,10 @@ class PublishedPorts:
         return any(":" in port.address for port in self.ports)
 
     def distinct(self) -> tuple[Port, ...]:
-        """Return the ports. In a network with IPv6, one without an address includes `[::]`."""
+        """Return the ports, without an entry such as `[::]:80:80` if there is also `80:80`.
+
+        In a network with IPv6, a port without an address is published on `[::]` already.
+        """
         covered = {port._replace(address="::") for port in self.ports if not port.address}
         return _checked([port for port in self.ports if port not in covered])
 

@@ -37,6 +37,7 @@ from services.containers.model.names import check_name, podman_name
 _Fields = Mapping[str, Value]
 _SECRET_NAME = re.compile(r"PASS|PW|SECRET|TOKEN|KEY|AUTH|CREDENTIAL|DSN", re.IGNORECASE)
 _HEALTH_TIMES = {"start_period": 0.0, "interval": 30.0, "timeout": 30.0}
+"""Docker's defaults, in seconds."""
 _HEALTH_KEYS = ("test", "disable", "retries", "start_interval", *_HEALTH_TIMES)
 _LOWEST_PORT = "net.ipv4.ip_unprivileged_port_start"
 """Docker Engine lets every user of a container listen on any port, while podman does not.
@@ -172,6 +173,7 @@ _SETTINGS: Mapping[str, tuple[str, Callable[[Value], Any]]] = {
     "sysctls": ("Sysctls", _assignments),
     "ulimits": ("Ulimits", _ulimits),
 }
+"""The keys that become exactly one field, each with that field and the function that reads it."""
 _KNOWN = (
     *_SETTINGS,
     *"image build ports expose volumes secrets configs networks environment env_file".split(),
@@ -299,6 +301,7 @@ def component(
     if (container_name := fields.get("container_name")) and container_name.text():
         with container_name.collected():
             _add_name_label(translated, container_name)
+    # The timing of podman's own periodic check is stored in a label; see `HEALTH_LABEL`.
     if "HealthCheck" in translated and (timing := _health_timing(fields["healthcheck"])):
         translated["Labels"] = [*translated.get("Labels", ()), HEALTH_LABEL + timing]
     ports = _ports(fields, translated.get("NetworkMode", ""))
@@ -335,7 +338,11 @@ def component(
 def _check_host_access(
     new: Mapping[str, object], place: Value, project: Project, *, has_sibling_network: bool
 ) -> None:
-    # A service of the same project has no more access than the file has been allowed.
+    """Raise an error if the fields `new` reach outside the project, and that is not allowed.
+
+    Joining the network of a *sibling*, another service of the project, is always allowed. That
+    service has no more access than the file has been allowed.
+    """
     joins_sibling = "NetworkMode" in new and has_sibling_network
     is_allowed = project.allows_host_access or joins_sibling
     if settings.from_json(new).host_access and not is_allowed:
@@ -470,7 +477,10 @@ def _health(value: Value) -> dict[str, Any]:
 
 
 def _health_timing(value: Value) -> str:
-    """Return the timing that the key `healthcheck` states. As in Docker, 0 means the default."""
+    """Return the timing that the key `healthcheck` states, such as `interval=5s retries=10`.
+
+    As in Docker, 0 means the default, so such a value is left out.
+    """
     fields = value.fields(_HEALTH_KEYS)
     if "start_interval" in fields:
         fields["start_interval"].warn("podman checks at `interval` during the start period too")

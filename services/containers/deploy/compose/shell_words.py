@@ -16,13 +16,18 @@ _PART = re.compile(
     |(?P<plain>`[^`'"\\]*`|\$\([^()`\\]*\)|\\.|[^'"`\\();&|<>])""",
     re.VERBOSE | re.DOTALL,
 )
+"""White space, or one part of a word.
+
+A `plain` part is a command substitution, which stays as text, or else a single character that is
+escaped or is not special.
+"""
 _ESCAPES = {"n": "\n", "t": "\t"}
 _HINT = "write a list of words, or run the command with sh -c"
 
 
 def split(command: str) -> tuple[list[str], str]:
     """Return the words, and the shell operator at which Compose drops the rest. Raises Invalid."""
-    words: list[list[str]] = [[]]
+    words: list[list[str]] = [[]]  # Each word is a list of its parts.
     position = 0
     while part := _PART.match(command, position):
         position = part.end()

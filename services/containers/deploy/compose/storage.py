@@ -263,6 +263,7 @@ class Storage:
         path = str(files.path(source)) if is_in_project else source
         is_project_file = is_in_project and os.path.isfile(path)
         is_small = is_project_file and 0 < os.path.getsize(path) <= _MAX_CARRIED_BYTES
+        # A copy becomes a podman secret, whose path can have only these characters.
         has_plain_target = re.fullmatch(r"/[\w./@+-]+", target)
         if read_only and is_small and has_plain_target:  # Another host gets a copy of the file.
             self.mounted_files.append(MountedFile(path, normal_path(target)))

@@ -33,6 +33,7 @@ _ESCAPES = {
     '"': '"',
     "$": "$$",
 }
+"""The escapes in double quotes. An escaped `$` is doubled, because `interpolate` runs next."""
 _MAX_DEPTH = 20
 _MAX_CHARACTERS = 1 << 20
 
@@ -164,6 +165,7 @@ def _value_of(
 
 
 def _unescaped(match: re.Match[str]) -> str:
+    """Return what an escape stands for. It has an octal code such as 0101, or one character."""
     return chr(int(match[1], 8)) if len(match[1]) > 1 else _ESCAPES.get(match[1], match[0])
 
 
