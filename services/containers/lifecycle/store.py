@@ -24,9 +24,10 @@ from services.lib.errors import StrakeError
 from services.lib.runtime import locks
 
 FORMAT = 3
-"""A record has the lowest format that has its settings.
+"""The highest format that this gear reads.
 
-After a rollback of the OS, the gear of a base before 2027-01-03 thus cannot drop any of them.
+A record is written in the lowest format that can express its settings. After a rollback of the OS,
+an older gear thus reads a simple record, and refuses one with settings that it would drop.
 """
 _PREVIOUS_KEYS = {1: "Previous", 2: "NewerPrevious", 3: "Previous3"}
 """The field for a previous version, by the format that it needs."""
@@ -45,7 +46,7 @@ class Record(NamedTuple):
     previous_variables: Variables | None = None
     """The variables of `previous`, if its replacement changed them."""
     volumes: frozenset[str] = frozenset()
-    """The volumes that have had data, besides those of a container that is started at boot."""
+    """The used volumes that `used_volumes` cannot infer, such as those of a stopped container."""
 
     @property
     def used_volumes(self) -> set[str]:

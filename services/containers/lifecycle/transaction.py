@@ -22,6 +22,7 @@ class Transaction:
 
     def __init__(self) -> None:
         self._backups: dict[Path, Path | None] = {}
+        """Each changed file with its backup, which is a hard link, or None if the file is new."""
 
     def __enter__(self) -> Transaction:
         return self
@@ -42,7 +43,7 @@ class Transaction:
             mode = 0o600 if paths.STATE in path.parents else 0o644
             try:
                 files.write(target, content.encode(), mode=mode)
-            except OSError as error:
+            except OSError as error:  # The error is to name the file, not its temporary copy.
                 raise OSError(error.errno, error.strerror, str(path)) from error
         else:
             target.unlink(missing_ok=True)

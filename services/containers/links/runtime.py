@@ -71,6 +71,8 @@ def prepare() -> None:
     check_host()
     script = HOOKS / "hook.sh"
     text_by_path = {script: SCRIPT}
+    # The hook runs twice, because a container with its own user namespace gets its network
+    # interface only after the first stage.
     for stage, verb in (("createRuntime", "create"), ("poststart", "started")):
         hook = {"path": "/bin/sh", "args": ["sh", str(script), verb], "timeout": _TIMEOUT_S}
         when = {"annotations": {f"^({ANNOTATION}|gear.container)$": "."}}
@@ -143,6 +145,7 @@ def _running(container: str) -> tuple[str, str] | None:
 
 
 def _probe(pid: str, link: Link, address: str | None) -> LinkState:
+    """Connect to a link. `address` is its target in the hook's state file, or "-" if unresolved."""
     if address is None:
         return LinkState(link, "", "it is not set in the running container")
     if address == "-":

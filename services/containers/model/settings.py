@@ -154,6 +154,8 @@ def secret_path(name: str) -> str:
 
 
 def _text(pattern: str, example: str) -> Callable[[Any], str]:
+    """Return a reader that accepts only printable text matching `pattern`, or raises Invalid."""
+
     def check(value: Any) -> str:
         if isinstance(value, str) and not value.isprintable():
             odd = next(character for character in value if not character.isprintable())
@@ -170,6 +172,7 @@ def _texts(pattern: str, example: str) -> Callable[[Any], tuple[str, ...]]:
 
 
 def _words(values: Any) -> tuple[str, ...]:
+    """Accept strings that have no NUL, and no surrogate, which UTF-8 cannot encode."""
     if any(not isinstance(value, str) or re.search("[\0\ud800-\udfff]", value) for value in values):
         raise Invalid("it must be a list of strings")
     return tuple(values)

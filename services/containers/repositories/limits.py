@@ -18,13 +18,19 @@ _BLOCK_BYTES = 4096
 
 
 def git_command(record: Repository) -> list[str]:
-    """Return the command for a Git that receives a push. It stops reading at the limit."""
+    """Return the command for a Git that receives a push. It stops reading at the limit.
+
+    With `unpackLimit=1`, Git stores the pack as it arrives, and not as a file for each object.
+    """
     settings = (f"receive.maxInputSize={record.max_bytes}", "receive.unpackLimit=1")
     return [*sandbox.in_slice(), "git", *(word for setting in settings for word in ("-c", setting))]
 
 
 def check_repository(record: Repository) -> None:
-    """Refuse a push that leaves the repository too large. Its quarantine directory is inside."""
+    """Refuse a push that leaves the repository too large.
+
+    The pushed objects are counted too: Git keeps them in a quarantine directory in the repository.
+    """
     size = sum(
         max(os.lstat(Path(parent, name)).st_size, _BLOCK_BYTES)
         for parent, _, names in os.walk(record.path)

@@ -99,7 +99,7 @@ def receive(
     try:
         say(f"Deploying {record.target}")
         container = _deploy_to_target(record, tag, say, deploy_service)
-        engine.tag(tag, spec.previous)
+        engine.tag(tag, spec.previous)  # `latest`, from which an incremental build starts.
     finally:
         _remove_unused_images(record)
     repository.save(replace(record, branch=branch, commit=commit))
@@ -113,6 +113,7 @@ def _is_deletion(new_commit: str) -> bool:
 
 
 def _pusher(record: Repository) -> Pusher:
+    """Describe the pusher to the build, which keeps it from using other containers' images."""
     others = (other for other in store.records() if other.container.name != record.target)
     versions = (
         version for other in others for version in (other.container, other.previous) if version
@@ -131,6 +132,10 @@ def _deploys(record: Repository, objects: Sequence[Path], commit: str) -> bool:
 
 
 def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path) -> str:
+    """Write a commit's files to `target`, through a new repository that borrows `objects`.
+
+    `objects` has the repository's object directory, and then the quarantine directory inside it.
+    """
     steps.run(
         "the checkout", ["git", "init", "--quiet", "--template=", "--initial-branch=main", target]
     )

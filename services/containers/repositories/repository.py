@@ -108,6 +108,7 @@ class Repository:
 
 
 _OPTIONAL = {"MaxSize": "max_size", "AllowedImages": "allowed_images"}
+"""The keys that a stored record may lack. They are left out if they are empty."""
 FIELDS = {
     "Id": "name",
     **{key: key.lower() for key in ("Source", "Branch", "Builder", "Test", "Container", "Ports")},
@@ -183,7 +184,7 @@ def create(repository: Repository, location: str, progress: Progress) -> Reposit
         for key, value in _CONFIG.items():
             git(new, "config", key, value)
         if not repository.branch and source.resolve(new, ["HEAD"]):
-            head = git(new, "rev-parse", "--abbrev-ref", "HEAD")
+            head = git(new, "rev-parse", "--abbrev-ref", "HEAD")  # "HEAD" if it is detached.
             repository = replace(repository, branch="" if head == "HEAD" else head)
         save(repository, new)
         proc.run(["sync", "--file-system", new])
@@ -217,6 +218,7 @@ def leftovers() -> Iterator[Path]:
 
 @contextmanager
 def _scratch() -> Iterator[Path]:
+    """Yield a hidden temporary directory. It is locked, so that `leftovers` skips it."""
     paths.make_directory(DIRECTORY)
     with (
         tempfile.TemporaryDirectory(prefix=".", dir=paths.real(DIRECTORY)) as name,

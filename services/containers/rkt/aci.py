@@ -2,6 +2,7 @@
 
 An ACI is a tar archive, plain or compressed with gzip, bzip2 or xz, of a file `manifest` and a
 directory `rootfs`. Nothing is extracted here: entries are checked and copied into another archive.
+In each function, `where` is the image's path or URL, for error messages.
 """
 
 from __future__ import annotations
@@ -125,6 +126,11 @@ def _check(
 
 
 def _renamed(entry: tarfile.TarInfo, name: PurePosixPath, where: str) -> tarfile.TarInfo:
+    """Return an entry with its paths relative to `rootfs`, and a sparse file as an ordinary one.
+
+    Of the PAX headers, only extended attributes stay. Others, such as `path`, would override the
+    new values.
+    """
     link = str(_inside_rootfs(entry.linkname, where)) if entry.islnk() else entry.linkname
     renamed = copy.copy(entry)
     renamed.name = str(name)

@@ -105,11 +105,17 @@ class Fetcher:
         if not image.is_docker:
             if not image.signed:
                 admission.admit_archive()
+        # `_docker` gives the signed image of this name, which must be the known one.
         elif admission.requires_signature(name) and self._docker(name).id != image.id:
             raise admission.ImageRefused(f"{image.id[:19]} is not the signed image {name}")
         return image
 
     def _docker(self, reference: str, *, trusts_host: bool = False) -> Image:
+        """Return a Docker image, and pull it if the pull policy asks for that.
+
+        As in rkt, a pull needs a trusted key, unless `trusts_host` or `--insecure-options=image`
+        waives that. The machine's signature policy (`admission`) applies in any case.
+        """
         name = names.qualified(reference)
         before = _inspect(name)
         is_local = before is not None and name.startswith("localhost/")
@@ -123,6 +129,7 @@ class Fetcher:
         after = _inspect(name)
         if after is None:
             raise StrakeError(f"{name} was removed while it was being fetched", "try again")
+        # rkt's ID is the digest of an ACI. A Docker image has none, so an ID is made up for it.
         image_id = f"sha512-{hashlib.sha512((name + after['Id']).encode()).hexdigest()[:64]}"
         now = time.time()
         return self._store.find(image_id) or Image(

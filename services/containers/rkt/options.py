@@ -59,6 +59,7 @@ class Volume:
     source: str = ""
     """The path on the host. An `empty` volume has none."""
     read_only: bool | None = None
+    """With None, the image's mount point decides."""
     recursive: bool = True
     mode: int = 0o755
     uid: int = 0
@@ -75,7 +76,10 @@ class PodOptions:
 
 
 def by_image(flags: Flags) -> tuple[Flags, list[AppOptions]]:
-    """Separate the flags of the pod from those of each image."""
+    """Separate the flags of the pod from those of each image.
+
+    `--mount` belongs to the pod if it comes before the first image, and otherwise to an image.
+    """
     pod = Flags()
     apps: list[AppOptions] = []
     for flag, value in flags.pairs:

@@ -33,6 +33,7 @@ class Context:
     inherited: Mapping[str, str] = field(default_factory=dict)
     """The environment of rkt, if the pod inherits it."""
     from_file: Mapping[str, str] = field(default_factory=dict)
+    """The variables of `--set-env-file`."""
     insecure: frozenset[str] = frozenset()
     devices: Set[str] = frozenset()
     """The volume sources that are device files."""
@@ -48,6 +49,7 @@ class Container:
     command: list[str]
     environment: dict[str, str]
     takes_sockets: bool
+    """Whether it gets the sockets of socket activation. Exactly one app does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +196,7 @@ def _confinement(
         podman_flags += ["--interactive", "--tty"] if context.has_terminal else ["--interactive"]
     if pod.fly:
         return [*(flag for flag in podman_flags if not flag.startswith("--cap-")), *_FLY]
+    # The app leaves the unit's cgroup for one of its own only if a limit or a device needs that.
     cgroups = "no-conmon" if isolators.need_cgroup([*podman_flags, *other_flags]) else "disabled"
     # In rkt an app is not process 1, which would ignore the signals that it does not handle.
     return [*podman_flags, "--init", f"--cgroups={cgroups}"]

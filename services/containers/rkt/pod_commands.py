@@ -27,6 +27,7 @@ from services.lib.text import textfile
 FAILED = 254
 _POLL_S = 0.05
 _CLEANUP_S = 30
+"""How long a pod's supervisor gets to clean up, beyond the time that its apps get to stop."""
 _SHORT_IMAGE_ID_LENGTH = len("sha512-") + 12
 
 
@@ -127,6 +128,7 @@ def _wait_limit(flags: Flags, name: str) -> float:
 
 
 def _has_started(pod: Pod) -> bool:
+    """Return whether a pod has left the state `preparing`, by starting or by giving up."""
     return not pod.is_locked() or pods.load(pod.directory).started is not None
 
 
@@ -204,7 +206,7 @@ def stop(flags: Flags, settings: Settings) -> int:
         if flags.switch("force"):
             engine.succeeds("kill", *pod.containers)
         with suppress(ProcessLookupError):
-            os.kill(pod.pid, signal.SIGTERM)
+            os.kill(pod.pid, signal.SIGTERM)  # That is the supervisor, which stops the apps.
         if not _wait_until(lambda: not pod.is_locked(), supervisor.STOP_TIMEOUT_S + _CLEANUP_S):
             raise StrakeError(f'the pod "{pod.uuid}" has not stopped', "add --force")
         return f'"{pod.uuid}"'

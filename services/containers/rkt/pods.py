@@ -88,7 +88,7 @@ class Pod:
                 (self.directory / "finished").touch()
 
     def remove(self) -> None:
-        # One at a time, because the last container cannot go before those that depend on it.
+        # One at a time, because the holder of the namespaces, which is last, must outlast the apps.
         for name in self.containers:
             arguments = ("rm", "--force", "--ignore", "--volumes", "--time=0", name)
             engine.output(*arguments, failure=f'cannot remove the pod "{self.uuid}"')

@@ -25,6 +25,7 @@ from services.lib.text import textfile
 _KEEP_EXITED_S = 24 * 3600
 """CoreOS ran `rkt gc` from a timer, with this grace period."""
 _FITS_ENV_FILE = re.compile(r"[A-Za-z_][\w.-]*=[^\r\n]{0,8000}")
+"""A `NAME=VALUE` that is safe in podman's `--env-file`: a plain name, on one line, not too long."""
 
 
 def run(flags: Flags, settings: Settings) -> NoReturn:
@@ -78,7 +79,7 @@ def _context(given: options.PodOptions, settings: Settings, uuid: str) -> plan.C
 def _is_device(volume: options.Volume) -> bool:
     """Return whether a volume's source is a device. Raises StrakeError if it is missing."""
     try:
-        mode = os.stat(volume.source or "/").st_mode
+        mode = os.stat(volume.source or "/").st_mode  # An empty volume has no source.
     except OSError as error:
         raise StrakeError(
             f"cannot use {volume.source} for the volume {volume.name}: {error.strerror}",
@@ -128,6 +129,7 @@ def _prepare(pod: pods.Pod, planned: plan.Plan, debug: bool) -> None:
         create("the pod", *planned.holder)
         engine.output("start", plan.container_name(pod.uuid), failure="cannot start the pod")
     for container in planned.containers:
+        # The file is put into `volumes`, because only root can read that directory.
         variables = _variable_flags(container.environment, pod.directory / "volumes" / ".env")
         create(f"the app {container.app}", *container.flags, *variables, *container.command)
         engine.output(
@@ -171,7 +173,7 @@ def _become_supervisor(pod: pods.Pod, lock: int, interactive: bool) -> NoReturn:
     for descriptor in engine.passed_sockets():
         os.close(descriptor)
     os.set_inheritable(lock, True)
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and bash would inherit that.
     sys.stderr.flush()
     # -p keeps bash from reading BASH_ENV and from importing functions.
     os.execvpe("bash", ["rkt", "-p", str(path)], podman.caller_environment())

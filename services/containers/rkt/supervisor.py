@@ -76,6 +76,13 @@ kill $timer $tick 2>/dev/null
 } >/dev/null 2>&1 {lock}<&-
 exit $result
 """
+"""The script, without the variables that `script` puts before it.
+
+`app_of` maps the PID of each attached `podman start` to its app. `timer` is a `sleep` that begins
+with the first stop request, and after which the apps are killed. The statuses 130, 131 and 143 mean
+death by SIGINT, SIGQUIT and SIGTERM. `{lock}<&-` keeps a child from inheriting the pod's lock, with
+which the pod would still count as running after the script has ended.
+"""
 
 
 def script(

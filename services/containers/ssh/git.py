@@ -53,13 +53,17 @@ def serve(name: str, command: str, *, write: bool) -> int:
     # The lock is taken before Git tells the client its branches. Otherwise, the second of two
     # pushes would be deployed, and then be refused because the branch has moved.
     with repository.locked(path, lambda line: print(line, file=sys.stderr)) as lock:
-        for quarantine in path.glob("objects/tmp_objdir-incoming-*"):  # of interrupted pushes
+        # An interrupted push leaves the directory in which Git has collected its objects.
+        for quarantine in path.glob("objects/tmp_objdir-incoming-*"):
             shutil.rmtree(quarantine, ignore_errors=True)
         return _run(argv, lock)
 
 
 def _run(argv: list[str], *inherited: int) -> int:
-    """Run Git. It would not notice that the client has left, so it and its hook are then ended."""
+    """Run Git. It would not notice that the client has left, so it and its hook are then ended.
+
+    Git gets the `inherited` file descriptors, so that a lock stays held until Git itself has ended.
+    """
     env = dict(proc.FIXED_ENV)
     process = subprocess.Popen(argv, env=env, cwd="/", pass_fds=inherited, process_group=0)
     try:
