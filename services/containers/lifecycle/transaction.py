@@ -43,7 +43,7 @@ class Transaction:
             mode = 0o600 if paths.STATE in path.parents else 0o644
             try:
                 files.write(target, content.encode(), mode=mode)
-            except OSError as error:  # The error is to name the file, not its temporary copy.
+            except OSError as error:  # An error such as a full disk does not name the file.
                 raise OSError(error.errno, error.strerror, str(path)) from error
         else:
             target.unlink(missing_ok=True)

@@ -54,7 +54,7 @@ def split(words: Sequence[str], flags: Sequence[syntax.Flag]) -> Iterator[tuple[
         for flag, text, spelling in syntax.scan(words, flags, _DIALECT):
             if flag:
                 yield flag.name, text
-            elif spelling or text:
+            elif spelling or text:  # An empty argument is dropped, unless it follows `--`.
                 yield spelling, text
     except syntax.UnknownFlagError as error:
         raise StrakeError(error.message, "see `rkt help COMMAND`") from None
