@@ -21,6 +21,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _use_compiled() -> None:
+    """Make imports find the compiled modules, unless their shared library fails to load."""
     finder = install(NATIVE)
     try:
         import_module(ModuleIndex.read(NATIVE / INDEX).library)

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 _UNIX = re.compile(r"(unixs?):(?://)?([^?#]*)", re.IGNORECASE)
 _HTTP = re.compile(r"(https?):(?://([^/?#]*))?([^?#]*)", re.IGNORECASE)
+"""Its groups are the scheme, the authority (`user@host:port`) and the path."""
 _HOST_PORT = re.compile(r"(\[[^\[\]\s%]*(?:%25[^\[\]\s]+)?\]|[^\[\]:%\s\\^`{|}]*):([0-9]*)")
 """Matches `host:2379`, `[::1]:2379`, and with a zone `[fe80::1%25eth0]:2379`."""
 _AUTHORITY = re.compile(r"[^:]*:(?://)?(?:[^/?#]*@)?([^/?#]*).*")

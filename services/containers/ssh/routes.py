@@ -1,4 +1,8 @@
-"""PUT, GET and DELETE /keys, and the findings of `gear clean`."""
+"""PUT, GET and DELETE /keys, and the findings of `gear clean`.
+
+A *target* is a container or a repository, and has an account of its own. A *grant* gives one key
+access to a target.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ def remove_keys(request: Request) -> Response:
         present: set[str] = set()
         for target in _permissions(fields):
             _require(target)
+            # With `All`, nothing is named in `unwanted`, and no grant is kept.
             grants = access.grants(target) if unwanted else []
             present |= {grant.key.fingerprint for grant in grants}
             wanted[target] = [grant for grant in grants if grant.key.fingerprint not in unwanted]
@@ -85,6 +90,7 @@ def list_keys(request: Request) -> Response:
 
 
 def findings() -> Iterator[Finding]:
+    """Yield the accounts that are unused or damaged, each with its repair if there is one."""
     for target in sorted({*access.targets(), *access.accounts()}):
         try:
             grants = access.grants(target) if _exists(target) else []

@@ -45,12 +45,17 @@ def ssh_session(args: Namespace, client: Client) -> int:
     if not network.process_of(container.name):
         raise Conflict(f"the container {container.name} is not running")
     terminal = (os.environ.get("TERM") or "xterm") if os.isatty(0) else ""
+    # This variable marks the session's process, so that `_hang_up` can find it.
     token = f"{_SESSION_VARIABLE}={os.urandom(8).hex()}"
     return _supervise(exec_command(container.podman_name, command, terminal, token), token)
 
 
 def authorize(environment: Mapping[str, str]) -> tuple[access.Target, access.Grant]:
-    """Return what the login may reach. A connection can outlive its key, so sshd is not enough."""
+    """Return the container or repository of the login, and the grant of its key.
+
+    sshd checks the key only when the client connects. A connection can open more sessions after its
+    key has been removed, so each session checks the key again.
+    """
     if target := access.target_of(environment.get("SUDO_USER", "")):
         for grant in access.grants(target):
             if grant.key.fingerprint == environment.get(KEY_VARIABLE):

@@ -37,7 +37,8 @@ from services.lib.errors import StrakeError
 FORMAT = 2
 """The newest format, which can have directories of the host.
 
-A backup that has only volumes is written as format 1, which bases before 2027-01-03 can read.
+A backup that has only volumes is written as format 1, so that the gear of an OS base before
+2027-01-03 can read it.
 """
 _MANIFEST = "manifest.json"
 _CHUNK_BYTES = 256 * 1024
@@ -118,11 +119,11 @@ def save(
     _require_outside(file, target.host, entries)
     version = FORMAT if any(entry.is_directory for entry in entries) else 1
     users = _users(client, target.host, entries, data.owners, is_restore=False)
-    paused = _stopped(client, target.host, users, say, temporary=True)
+    stopping_users = _stopped(client, target.host, users, say, temporary=True)
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
         listed = [{"Volume": entry.volume, "Path": entry.path} for entry in entries]
         archive.writestr(_MANIFEST, json.dumps({"Format": version, "Volumes": listed}, indent=2))
-        with nullcontext(list[str]()) if live else paused as stopped_names:
+        with nullcontext(list[str]()) if live else stopping_users as stopped_names:
             for entry in entries:
                 say(f"Saving {entry.label}")
                 path = f"{entry.route}/archive"

@@ -24,9 +24,11 @@ from services.lib.machine import podman
 from services.lib.release import architectures
 
 SPOOL = "/var/tmp"
+"""The directory that holds an upload until podman has loaded it."""
 _EMULATORS = Path("/proc/sys/fs/binfmt_misc")
 _ID = re.compile(r"[0-9a-f]{64}")
 _TAGGED_NAME = re.compile(r"(localhost|[^/]*[.:][^/]*)/[a-z0-9._/-]+:\w[\w.-]*", re.ASCII)
+"""Matches `REGISTRY/NAME:TAG`, where the registry is `localhost` or has a dot or a port."""
 
 
 def list_images(request: Request) -> Response:
@@ -150,6 +152,8 @@ def _check_contents(file: IO[bytes], image_id: str) -> None:
             config = _member(archive, entry["Config"])
     except (tarfile.TarError, KeyError, TypeError, ValueError, AttributeError):
         raise Invalid("the archive is not one image in Docker's format") from None
+    # With two manifests, podman might read the one that was not checked here. An image's ID is the
+    # digest of its configuration.
     if (
         has_names
         or paths.count("manifest.json") != 1

@@ -45,6 +45,7 @@ _ONE_FILE = ".gear-mounted-file"
 
 The receiver knows by this name that it has to restore a file.
 """
+# Arguments of renameat2(2).
 _AT_FDCWD = -100
 _RENAME_EXCHANGE = 2
 
@@ -149,6 +150,7 @@ def receive_directory(request: Request) -> Response:
         _sync_file_system(incoming)
         if os.listdir(incoming) == [_ONE_FILE]:
             incoming /= _ONE_FILE
+        # As in `receive`, the lock keeps gear from starting a container before the exchange.
         paths.make_directory(paths.LOCK.parent)
         with locks.held(paths.real(paths.LOCK), create=0o600):
             if path.exists():

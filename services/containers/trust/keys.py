@@ -75,6 +75,7 @@ def _openpgp_keys(data: bytes, where: str) -> list[Key]:
         for block in re.split(r"(?m)^(?=pub:|sec:)", listing)[1:]:
             fingerprint, owner = _fingerprint_and_owner(block, where)
             if exported := _gpg(home, "--armor", "--export", fingerprint).stdout:
+                # The listing escapes the colons in a user ID.
                 keys.append(Key("gpg", fingerprint, exported, owner.replace("\\x3a", ":")))
         return keys
 

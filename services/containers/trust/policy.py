@@ -4,7 +4,8 @@ A requirement belongs to gear if all its keys are files in `KEY_DIRECTORY`. The 
 other requirement as it is.
 
 A policy looks like `{"default": [REQUIREMENT], "transports": {TRANSPORT: {SCOPE: [REQUIREMENT]}}}`.
-The scope "" is the default of its transport.
+A *scope* is a prefix of image names, and the scope "" is the default of its transport. An image
+must meet every *requirement* of the most specific scope that contains it.
 """
 
 from __future__ import annotations
@@ -166,7 +167,10 @@ def close(policy: Policy) -> None:
 
 
 def reopen(policy: Policy, before: Policy) -> None:
-    """Undo `close`, unless the owner has set another default since. `before` was its argument."""
+    """Undo `close`, unless the owner has set another default since.
+
+    `before` is the policy as it was before `close`.
+    """
     if policy["default"] == [REJECT]:
         policy["default"] = before["default"]
         if "" not in before.get("transports", {}).get(_STORAGE, {}):

@@ -55,6 +55,7 @@ def _add_keys(prefix: str, new_keys: list[keys.Key], lookaside: str) -> bool:
         is_new = prefix not in policy.ours(rules)
         for key in new_keys:
             policy.add_key(rules, prefix, key.kind, key.fingerprint)
+        # A requirement has `keyPaths` only if it has more than one key.
         if new_keys[0].kind == "sigstore" and "keyPaths" in policy.ours(rules)[prefix]:
             _require_several_sigstore_keys(prefix)
     return is_new
@@ -72,6 +73,7 @@ def remove_rule(request: Request) -> Response:
 
 
 def _prefix(text: str, archives: bool) -> str:
+    """Return the prefix that a request names, or "" if the request is about archives."""
     if bool(text) == archives:
         raise Invalid("give either --prefix REGISTRY/PATH or --archives")
     return names.parse_prefix(text) if text else ""
@@ -86,7 +88,10 @@ def _decode(text: str) -> list[keys.Key]:
 
 
 def _require_several_sigstore_keys(prefix: str) -> None:
-    """An older podman would take the whole policy for invalid, and refuse every image."""
+    """Raise Conflict unless podman supports several sigstore keys for one prefix.
+
+    An older podman would take the whole policy for invalid, and refuse every image.
+    """
     version = podman.run("--version").text.split()[-1]
     major_minor = tuple(map(int, re.findall(r"\d+", version)[:2]))
     if major_minor < _SEVERAL_SIGSTORE_KEYS_SINCE:

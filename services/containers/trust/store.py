@@ -80,6 +80,7 @@ def rules(root: Path) -> list[dict[str, Any]]:
     listed = []
     for transport, scope, requirements in image_policy.scopes(image_policy.read(root)):
         for requirement in requirements:
+            # All requirements of a scope must be met, so ACCEPT has no effect beside others.
             if requirement == image_policy.ACCEPT and len(requirements) > 1:
                 continue
             kinds = {**policy.KINDS, "insecureAcceptAnything": "unsigned"}

@@ -3,7 +3,12 @@
 No value of the container's variables appears in the file. Most are in its `--env-file`. That format
 cannot have a line break, so a variable with one is passed as a podman secret.
 
-The functions use this file's variables, and `$id`, `$ports` and `$run`, which that script sets.
+The functions use this file's variables, and three that the script sets: `$id` is the container's
+ID, `$ports` is the output of `dns_ports`, and `$run` is /run/ctr-NAME, the start of the paths of
+its runtime files.
+
+Some steps are left out if `has_stable_address` is false, which means that an older gear has
+installed the container.
 """
 
 from __future__ import annotations
@@ -49,6 +54,7 @@ def text(container: Container, variables: Variables | None = None) -> str:
     podman_secrets = secrets.of(container, variables or {})
     arguments = [*_options(container), *(secret.option for secret in podman_secrets)]
     command = container.settings.command
+    # The script replaces the container when the checksum of these settings changes.
     settings = repr((arguments, container.image_id, command)).encode()
     files = (variable_path(container.name), *(secret.file for secret in podman_secrets))
     shell_variables = {
@@ -166,6 +172,7 @@ def _dns_port_commands(ports: Sequence[Port]) -> Iterator[str]:
 def _after_start(container: Container) -> Iterator[str]:
     """Yield the lines that open the published ports to the container itself, and to UDP flows."""
     if container.has_stable_address and container.ports:
+        # HAIRPIN takes the PID file as $1.
         yield f"set -- $run.pid; {network_support.HAIRPIN}"
     if ports := [str(port.external) for port in container.ports if port.protocol == "udp"]:
         yield shlex.join([*gear_command(), "reset-udp", *ports])

@@ -21,7 +21,7 @@ from services.containers.model.environment import Variables, is_multiline
 class PodmanSecret(NamedTuple):
     name: str
     file: PurePosixPath
-    """Holds `text`."""
+    """The private file that holds `text`, which is `data` in base64."""
     data: bytes
     use: str
     """The rest of the option `--secret`."""

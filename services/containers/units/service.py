@@ -2,6 +2,9 @@
 
 The service runs `host.supervisor`'s script. It stays the same when the container gets another
 image, command or variables, so most changes need no reload of systemd.
+
+`has_stable_address` is false for a container that an older gear has installed. Such a container is
+never treated as a job, and its data is not checked before a start.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from services.containers.model.names import PREFIX, service_name
 from services.containers.units import sockets, syntax, updates
 
 _STOP_MARGIN_S = 80
+"""How much longer than the container's own stop timeout systemd waits for the unit to stop."""
 
 
 def path(name: str) -> PurePosixPath:
@@ -63,6 +67,7 @@ def text(container: Container) -> str:
             "RestartSec=1",
             "RestartSteps=5",
             "RestartMaxDelaySec=30",
+            # At boot, the script waits up to 3 minutes for each container that this one needs.
             f"TimeoutStartSec={5 + 3 * len(container.after)}min",
             f"TimeoutStopSec={container.settings.stop_timeout + _STOP_MARGIN_S}",
             f"SuccessExitStatus={_clean_exits(container)}",

@@ -14,6 +14,7 @@ from services.containers.units import syntax
 _PROXY = "/usr/lib/systemd/systemd-socket-proxyd"
 _MAX_CONNECTIONS = 4096
 _FILES_PER_CONNECTION = 6
+"""The proxy opens two sockets for a connection, and both ends of a pipe for each direction."""
 
 
 def socket_names(container: Container) -> list[str]:

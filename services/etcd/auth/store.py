@@ -182,6 +182,7 @@ class AuthStore:
         role = self.get_role(request.name)
         by_range = {(p.key, p.range_end): p for p in role.permissions}
         previous = by_range.get((permission.key, permission.range_end))
+        # Replacing a permission can take rights away, as when READWRITE becomes READ.
         replaces = previous is not None and previous != permission
         by_range[permission.key, permission.range_end] = permission
         permissions = tuple(sorted(by_range.values(), key=lambda p: p.key))
@@ -201,6 +202,7 @@ class AuthStore:
         return [user.name for user in self._users.values() if role in user.roles]
 
     def _role_changed(self, role: str, restricted: Collection[str]) -> None:
+        """Record a change of a role, by which the users in `restricted` may have lost rights."""
         self._changed()
         outdated = [(roles, kind) for roles, kind in self._key_set_cache if role in roles]
         for cache_key in outdated:
@@ -252,7 +254,7 @@ class AuthStore:
             self._check(info, WRITE, key, range_end)
 
     def _check(self, info: AuthInfo, kind: int, key: bytes, range_end: bytes) -> None:
-        if not info.revision:
+        if not info.revision:  # The client is not authenticated.
             raise EtcdError(ErrorCode.USER_EMPTY)
         if info.revision < self.revision:
             raise EtcdError(ErrorCode.AUTH_OLD_REVISION)
@@ -305,6 +307,7 @@ class AuthStore:
 
 
 def _decode_hash(text: str) -> bytes:
+    """Decode a password hash from base64. Invalid text gets the same error as in upstream etcd."""
     try:
         return base64.b64decode(text, validate=True)
     except binascii.Error:

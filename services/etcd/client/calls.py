@@ -1,4 +1,9 @@
-"""Execution of gRPC calls, with deadlines, failover, retries and auth tokens."""
+"""Execution of gRPC calls, with deadlines, failover, retries and auth tokens.
+
+A `Link` is the connection to one endpoint. After a failure, `retry.judge` decides what to do, from
+the error and from the method's `Effect`, which says whether it is safe to repeat. `until` is a
+deadline on the event loop's clock.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +26,7 @@ from services.etcd.client.retry import Effect, Verdict
 AS_CONFIGURED = -1.0
 """A timeout value that means "use `ClientConfig.timeout`"."""
 MAX_RENEWALS = 5
+"""How often one call is repeated because the server has rejected its auth token."""
 REQUIRE_LEADER = ("hasleader", "true")
 """gRPC metadata that makes a member without a leader fail the request instead of blocking."""
 
@@ -171,6 +177,7 @@ class Calls:
         return await call(request, timeout=remaining, metadata=metadata)
 
     async def _metadata(self, link: Link, until: float) -> Metadata:
+        """Return the metadata with the auth token, and log in first if there is no token yet."""
         credentials = self._config.credentials
         if credentials is None:
             return ()

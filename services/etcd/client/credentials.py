@@ -27,6 +27,7 @@ async def trust(
         ConfigError: a file cannot be read.
         OSError: `skip_verify` is set and the endpoint is unreachable.
     """
+    # The scheme decides about TLS. An endpoint without a scheme uses TLS if there are TLS settings.
     if endpoint.tls is False or (tls is None and endpoint.tls is None):
         return None, ""
     tls = tls or Tls()

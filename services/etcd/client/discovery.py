@@ -42,7 +42,7 @@ def has_token(url: str) -> bool:
 
 
 class Discovery:
-    """The token at `url`. `proxies` is as in `lib.http.client.Client`: None for the environment."""
+    """A client for the token at `url`. If `proxies` is None, the environment's proxies are used."""
 
     def __init__(
         self, url: str, *, timeout: float = 10.0, proxies: Mapping[str, str] | None = None
@@ -52,9 +52,10 @@ class Discovery:
         self._client = Client(timeout, proxies=proxies)
 
     def new_token(self, size: int = 0) -> str:
-        """Create a token and return its URL. This object has the service's URL, or its `/new`.
+        """Create a token and return its URL.
 
-        A `size` of 0 is the size in the URL's query, or else the service's default.
+        For this method, the object's URL must be that of the service itself, or its `/new`. If
+        `size` is 0, the size in the URL's query applies, or else the service's default.
         """
         parts = urlsplit(self._url)
         sizes = [size] if size else parse_qs(parts.query).get("size", [])
@@ -85,6 +86,7 @@ class Discovery:
         self._request(f"{self._url}/{key}?prevExist=false", urlencode({"value": entry}).encode())
 
     def _request(self, url: str, form: bytes | None = None, missing: str = "") -> bytes:
+        """GET a URL, or PUT `form` there. `missing` starts the error message for status 404."""
         service = f"the discovery service at {self._host}"
         try:
             if form is None:

@@ -35,6 +35,7 @@ _STALE_TOKEN = "revision of auth store is old"
 """etcd's error message for a request or a JWT from before users or roles changed."""
 _MAX_ATTEMPTS = 2
 _PROBE_DELAY_S = 0.3
+"""How much later than the others a member that has just failed is asked for its health."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +68,10 @@ class GatewayClient:
     def __init__(
         self, config: GatewayConfig, current: Callable[[], Sequence[str]] | None = None
     ) -> None:
-        """Create the client. After each failure, `current` replaces the configured servers."""
+        """Create the client.
+
+        `current` is called after each failure. Any URLs that it returns replace `config.servers`.
+        """
         self._config = config
         self._current = current
         self._configured = config.servers
@@ -275,7 +279,8 @@ class GatewayClient:
     async def _connection(self) -> AsyncConnection:
         if self._url.startswith("https:") and self._idle_context is not self._tls.context():
             self._idle_context = self._tls.context()
-            self.close()  # The certificate of the idle connections is about to expire.
+            # The TLS files have changed, and the idle connections still use the old certificate.
+            self.close()
         while self._idle:
             connection = self._idle.pop()
             if connection.usable:

@@ -107,9 +107,8 @@ def result(response: Response) -> Json:
     document = json.loads(response.body)
     if not isinstance(document, dict):
         raise ValueError("the response is not a JSON object")
-    if (
-        response.status != 200 or "error" in document
-    ):  # Streaming calls report errors with status 200.
+    # Streaming calls report errors with status 200.
+    if response.status != 200 or "error" in document:
         raise refusal(response.status, document)
     return document
 

@@ -80,6 +80,7 @@ class Leases:
                 other clients may already have acted on that.
             ServerError: the server rejected the request.
         """
+        # The lease's end on the event loop's clock. It is unknown until the first renewal.
         expires: float | None = None
         attempt = 0
         while True:
@@ -120,6 +121,7 @@ class Leases:
         now = self._loop.time()
         if expires is not None and now >= expires:
             raise errors.LeaseLostError("the lease was not renewed in time")
+        # Wait for only half of the lease's remaining time, to leave time for another attempt.
         timeout = ANSWER_TIMEOUT_S if expires is None else (expires - now) / 2
         try:
             async with asyncio.timeout(timeout):

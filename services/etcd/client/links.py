@@ -26,6 +26,7 @@ ROUND_PAUSE_S = 0.05
 HEAD_START_S = 0.25
 """The delay before also dialling the next endpoint (Happy Eyeballs, RFC 8305)."""
 PROBE_S = 0.5
+"""The timeout of the request with which `Link.why` obtains gRPC's error message."""
 DIAGNOSE_AFTER_S = 5.0
 
 Channel = grpc.aio.Channel
@@ -109,6 +110,7 @@ class Link:
             ("grpc.keepalive_time_ms", int(config.keepalive_time * 1000)),
             ("grpc.keepalive_timeout_ms", int(config.keepalive_timeout * 1000)),
             ("grpc.initial_reconnect_backoff_ms", 100),
+            # Despite its name, this option is gRPC's timeout for an attempt to connect.
             ("grpc.min_reconnect_backoff_ms", int(config.dial_timeout * 1000)),
             ("grpc.max_reconnect_backoff_ms", 1000),
         ]
@@ -127,6 +129,7 @@ class Links:
         self._clock = clock
         self._links = [Link(Endpoint.parse(text), config) for text in config.endpoints]
         self._extra_links: dict[str, Link] = {}
+        """The links of `connected_to` to endpoints that are not configured."""
         self._current = 0
         self._has_connected = False
 

@@ -62,6 +62,7 @@ class QueueKey:
         own_entry, head = result.results
         self.header = result.header
         self.revision = result.header.revision
+        # If the key already existed, the transaction has read it instead of creating it.
         if isinstance(own_entry, GetResult) and own_entry.first is not None:
             self.revision = own_entry.first.create_revision
         assert isinstance(head, GetResult), "the second operation of both branches is a range"

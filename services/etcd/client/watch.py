@@ -39,6 +39,7 @@ class Watch:
     def __init__(self, owner: Watches, spec: WatchSpec) -> None:
         self.state = WatchState(spec)
         self.suspended = False
+        """Whether the watch is cancelled on the server because its buffer became full."""
         self._owner = owner
         self._buffer: deque[WatchBatch] = deque()
         self._arrived = asyncio.Event()
@@ -180,7 +181,7 @@ class Watches:
                     self._fail(self._calls.ended(error))
                     return
             finally:
-                if self._outbox is outbox:
+                if self._outbox is outbox:  # After `forget`, a new runner may have replaced it.
                     self._outbox = None
                 stream.call.cancel()
                 await tasks.cancel(writer)
@@ -214,11 +215,12 @@ class Watches:
         return all(is_token_valid)
 
     def _dispatch_to(self, watch_id: int, response: pb.WatchResponse) -> bool:
+        """Pass a response to one watch. Return False if the stream needs a new auth token."""
         watch = self._watches.get(watch_id)
         if watch is None:  # closed while the response was in flight
             return True
         batch = watch.state.accept(response)
-        if batch is None:
+        if batch is None:  # There is nothing to deliver, but the server has created the watch.
             watch.begun()
         elif batch.error is None:
             if not watch.deliver(batch):

@@ -45,6 +45,7 @@ class WatchState:
         self.next_revision = spec.start_revision
         """The first revision not yet seen. 0 until the server reports its current revision."""
         self._fragments: list[kv_pb2.Event] = []
+        """The events so far of a response that the server may have split into several messages."""
 
     def create_request(self, watch_id: int) -> pb.WatchRequest:
         """Return a create request that resumes at `next_revision`. Drops buffered fragments."""
@@ -79,6 +80,7 @@ class WatchState:
         if message.fragment:
             return None
         if not self._fragments:  # A progress notification.
+            # A broadcast does not prove that this watch has received all earlier events.
             if message.watch_id != BROADCAST:
                 self.next_revision = max(self.next_revision, header.revision + 1)
             return WatchBatch(header, ())

@@ -8,13 +8,15 @@ import sys
 from collections.abc import Sequence
 
 BROKEN_PIPE = 141
+"""The status that a shell reports for a process that SIGPIPE has killed."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run etcdctl and return the exit status."""
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         # A KeyboardInterrupt raised during an import can be swallowed, so let SIGINT kill the
-        # process.
+        # process. Code that must clean up, such as the event loop and the password prompt, installs
+        # Python's handler again, so a KeyboardInterrupt can still arrive below.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         return _run(sys.argv[1:] if argv is None else argv)
@@ -35,6 +37,8 @@ def _run(argv: Sequence[str]) -> int:
     from services.etcd.ctl.api_version import is_v2
     from services.etcd.ctl.variables import GRPC_VERBOSITY, QUIET
 
+    # The commands get the user's own environment, so that --debug can tell whether the user has set
+    # gRPC's log level. gRPC reads the changed one.
     env = dict(os.environ)
     os.environ.setdefault(GRPC_VERBOSITY, QUIET)
     if is_v2(argv, env):

@@ -1,7 +1,7 @@
 """The choice between the v2 and the v3 command line.
 
 `ETCDCTL_API` decides if it is set. Otherwise a command line is v3, unless only v2 can understand
-it.
+it. `ROOT` is the table of v2's commands and global flags.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ def is_v2(argv: Sequence[str], env: Mapping[str, str]) -> bool:
         return env[API_VARIABLE] == "2"
     words = list(argv)
     has_v2_flag = False
+    # Skip v2's global flags. Any other flag stays in front, where it matches no v2 command.
     while words and (flag := flag_of(ROOT, flag_name(words[0]))):
         has_v2_flag |= flag.name not in SHARED_FLAGS
         takes_next_word = flag.takes_value and "=" not in words[0]

@@ -2,6 +2,10 @@
 
 The scripts embed all commands and flags, so completion never has to start the program. Those of
 etcdctl offer the v2 command line while `ETCDCTL_API` is 2.
+
+The scripts for bash, zsh and PowerShell join the typed words that are not flags to a *path*, such
+as `lease grant 60`. They drop words from its end until it is a known command, and offer that
+command's candidates.
 """
 
 from __future__ import annotations

@@ -54,6 +54,7 @@ def cancel_reason(error: EtcdError) -> str:
 
 
 _UNPREFIXED_CODES = frozenset({grpc.StatusCode.CANCELLED, grpc.StatusCode.OUT_OF_RANGE})
+"""The codes that the client itself assigns, to a reason without a status and to a compaction."""
 
 
 def _go_name(status: grpc.StatusCode) -> str:

@@ -66,6 +66,7 @@ def tls_of(invocation: Invocation) -> Tls | None:
         if not text and name in invocation.given:
             raise bad_args(f"empty string is passed to --{name} option")
         paths[name] = Path(text) if text else None
+    # With secure discovery, the servers' certificates must be valid for the queried domain.
     server_name = (
         "" if invocation.get_bool("insecure-discovery") else invocation.get_string("discovery-srv")
     )

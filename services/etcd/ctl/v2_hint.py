@@ -27,6 +27,7 @@ def v2_hint(argv: Sequence[str], env: Mapping[str, str]) -> str:
     word = "" if index is None else argv[index]
     if any(command.name == word for command in V2_ONLY_COMMANDS):
         advice = f"set {API_VARIABLE}=2"
+        # Without the variable, a v2 command is read as v3 only after a global flag that v2 lacks.
         if not env.get(API_VARIABLE):
             advice = f"it takes the global flags that {API_VARIABLE}=2 etcdctl --help lists"
         if word in _V3_EQUIVALENTS:
@@ -42,5 +43,5 @@ def _is_valid_v2(argv: Sequence[str]) -> bool:
         parsed = parse_invocation(argv, {})
     except CommandError:
         return False
-    # v2 takes an unknown flag after an argument for another argument.
+    # After the first argument, v2's parser treats an unknown flag as one more argument.
     return isinstance(parsed, Invocation) and not any(map(flag_name, parsed.args))

@@ -19,7 +19,7 @@ SWITCHES: Mapping[str, str] = {
 _UNSUPPORTED = "SetMemberLocalAddr"
 _BETA = {"TxnModeWriteWithSharedBuffer"}
 _STAGES = {"AllAlpha": {*SWITCHES, _UNSUPPORTED} - _BETA, "AllBeta": _BETA}
-"""These gates set all gates of a stage that are not named themselves."""
+"""`AllAlpha` and `AllBeta` set every alpha or beta gate that the user has not set by name."""
 
 
 def feature_gates(text: str) -> Mapping[str, bool]:

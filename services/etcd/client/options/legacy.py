@@ -21,6 +21,7 @@ from services.lib.cli.flags import Flag, with_variables
 from services.lib.systemd import machine_id
 
 LEGACY_PORT = 4001
+"""The client port of etcd 0.4."""
 
 _SWITCHES = "debug snapshot v vv vvv verbose very-verbose very-very-verbose".split()
 _WITH_VALUE = """addr bind-addr peer-addr peer-bind-addr ca-file peer-ca-file snapshotcount
@@ -36,8 +37,10 @@ _SIDES = (
     ("", "advertise-client-urls", "listen-client-urls", "127.0.0.1:4001"),
     ("peer-", "initial-advertise-peer-urls", "listen-peer-urls", "127.0.0.1:7001"),
 )
-"""The prefix of the old settings, the flags that replace `addr` and `bind-addr`, and the
-default of `addr`.
+"""One row for the client settings, and one for the peer settings.
+
+In etcd 0.4, `addr` is the address to advertise, and `bind-addr` is the one to listen on. A row has
+the prefix of these two names, the flag that replaces each of them, and the default of `addr`.
 """
 
 
@@ -80,6 +83,7 @@ def _translate(old: Mapping[str, str], current: set[str]) -> tuple[dict[str, str
         has_tls = f"{side}cert-file" in current
         addr = f"{side}addr"
         bind = f"{side}bind-addr"
+        # With only `bind-addr`, the member advertises the default of `addr`.
         fallback = default if bind in old else ""
         advertised = _url(old.get(addr, fallback), has_tls)
         use(addr if addr in old else bind, advertise, advertised)
@@ -87,6 +91,7 @@ def _translate(old: Mapping[str, str], current: set[str]) -> tuple[dict[str, str
             port = advertised.rpartition(":")[2]
             bound = _url(old.get(bind, ""), has_tls, default_host="0.0.0.0", default_port=port)
             use(bind, listen, bound)
+            # This takes effect only if `bind-addr` has not just set the flag.
             on_all_interfaces = re.sub(r"//.*:", f"//{_any_address(advertised)}:", advertised)
             use(addr, listen, on_all_interfaces)
         if has_tls:

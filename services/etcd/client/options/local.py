@@ -43,6 +43,7 @@ class LocalEtcd:
         """
         # The empty word at the end is the value of a last flag that has none.
         argv = [*(word for word in arguments if word != "--"), ""]
+        # An unknown flag counts as an argument, and is ignored.
         dialect = Dialect(unknown_after=0, extra_dashes=True)
         try:
             given, _ = legacy.translate(sources.read(argv, environ, legacy.FLAGS, dialect))
@@ -65,7 +66,8 @@ class LocalEtcd:
             url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")
             for url in words(self.options.get("listen-client-urls", DEFAULT_URL))
         ]
-        # Certificates name the advertised addresses, but need not name the others.
+        # Loopback without TLS needs no certificate, so it comes first. The advertised URLs follow,
+        # because the server's certificate is valid for them, but may not be for the listen URLs.
         plain = [url for url in listening if url.startswith("http:") and _LOOPBACK.search(url)]
         advertised = words(self.options.get("advertise-client-urls", ""))
         return tuple(dict.fromkeys((*plain, *advertised, *listening)))
@@ -101,7 +103,7 @@ class LocalEtcd:
         return "", ""
 
     def is_proxy(self) -> bool:
-        """Return whether it is a proxy, by its settings or because discovery found no free place.
+        """Return whether it is a proxy, by its settings or because the cluster was full.
 
         A member's data takes precedence over both, as it does in the server.
         """

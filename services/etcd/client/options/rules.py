@@ -151,12 +151,14 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
             values[option.field] = option.convert(given[name].text)
         except ValueError:
             unreadable.add(name)
+    # A message names all flags of its rule, which shows whether any of them is unreadable.
     messages = [
         message
         for message in _conflicts(values)
         if unreadable.isdisjoint(re.findall(_FLAG, message))
     ]
     parsed = sources.ParsedFlags(values, frozenset(option.field for option in options.values()))
+    # ETCD_ADDR becomes the advertised URL, but `translate` leaves it out if it has a placeholder.
     if parsed.lacks_advertised_urls and not ("proxy" in unreadable or "ETCD_ADDR" in variables):
         messages.append(sources.ADVERTISE_REQUIRED)
     yield from _unlisted_name(variables, values["initial_cluster"])
@@ -168,6 +170,7 @@ def conflicting_variables(variables: Mapping[str, str]) -> Iterator[tuple[str, s
 
 
 def _unlisted_name(variables: Mapping[str, str], cluster: str) -> Iterator[tuple[str, str]]:
+    """Yield a problem if the member's name is not in `cluster`, the value of --initial-cluster."""
     name = variables.get("ETCD_NAME", "")
     members = [member.partition("=")[0].strip() for member in cluster.split(",")]
     has_placeholder = re.search(r"[$%{<]", name + "".join(members))

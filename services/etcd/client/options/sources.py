@@ -27,6 +27,7 @@ _SECTIONS = {
     "peer-transport-security": "peer-",
     "socket-options": "socket-",
 }
+"""The sections of a config file, each with the prefix that turns its keys into flag names."""
 _FILE_NAMES = {
     "allowed-hostname": "client-cert-allowed-hostname",
     "discovery-username": "discovery-user",
@@ -111,6 +112,7 @@ def read(
     except flags.FlagError as error:
         raise OptionError(error.message, error.hint or "run with --help to see the flags") from None
     given = {name: Setting(parsed.values[name], origin) for name, origin in parsed.origins.items()}
+    # An empty --config-file counts as unset, so that the variable applies.
     given.pop("config-file", None)
     if file := parsed.values["config-file"] or environ.get("ETCD_CONFIG_FILE"):
         given["config-file"] = Setting(file, "--config-file")

@@ -26,9 +26,11 @@ from services.lib.runtime.tasks import stop_signal
 from services.lib.text.gotext import quote
 
 CLEANUP_TIMEOUT_S = 30.0
+"""The timeout of every request, and not only of those that delete the test keys."""
 CONNECTIONS = 16
 """Size of the connection pool that the writers share. The test measures writes, not accept()."""
 TICK_S = 0.01
+"""How often `check perf` releases the writes that have become due."""
 MEMORY_METRIC = "process_resident_memory_bytes"
 _MAX_METRICS_BYTES = 16 << 20
 
@@ -83,7 +85,10 @@ class WriterPool:
         self.stats = RequestStats()
 
     async def write(self, queue: asyncio.Queue[int | None], index: int) -> None:
-        """Write one key per item in the queue, until the item is None."""
+        """Write one key per item in the queue, until the item is None.
+
+        The other items' values do not matter. `index` is this writer's number.
+        """
         client = self._clients[index % len(self._clients)]
         while await queue.get() is not None:
             key = self._prefix + secrets.token_bytes(8).ljust(self._key_bytes, b"\0")

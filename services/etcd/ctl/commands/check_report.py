@@ -33,7 +33,7 @@ def verdict(stats: RequestStats, took: float, target_rate: int) -> tuple[list[st
     slowest = max(latencies)
     per_second = len(stats.latencies) / took
     lines = stats.error_lines()
-    rate = int(per_second) + 1
+    rate = int(per_second) + 1  # Upstream rounds in this way.
     throughput_ok = per_second / target_rate > MIN_RATE_FRACTION
     lines.append(
         f"PASS: Throughput is {rate} writes/s"

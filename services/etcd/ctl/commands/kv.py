@@ -39,6 +39,7 @@ async def delete(ctx: CommandContext) -> None:
     """Delete keys."""
     op = delete_op(ctx.invocation)
     if op.range_end and not ctx.invocation.get_bool("range"):
+        # This is upstream's text. The command does not pause.
         ctx.warn(
             "In etcd v3.6, the operation will be suspended for a few seconds to provide the "
             "user time to verify range."

@@ -12,6 +12,7 @@ from services.etcd.ctl.invocation import Invocation, flags_of, parse_flags
 from services.lib.text.gotext import GoError, unquote
 
 _WORD = re.compile(r""""(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?""", re.ASCII)
+"""Matches a word in double quotes with escapes, one in single quotes, or one without quotes."""
 
 
 def read_line() -> str:

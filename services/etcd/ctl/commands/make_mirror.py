@@ -46,7 +46,11 @@ class Replica:
         return revision
 
     async def follow(self, revision: int, max_txn_ops: int) -> None:
-        """Replicate every change from `revision` on. Runs until an error occurs."""
+        """Replicate every change from `revision` on. Runs until an error occurs.
+
+        Each revision becomes one transaction, or several if it has more than `max_txn_ops` changes.
+        A `max_txn_ops` of 0 means no limit.
+        """
         async with self._source.watch(self._prefix, prefix=True, start_revision=revision) as watch:
             async for batch in watch:
                 for events in by_revision(batch.events):
@@ -99,7 +103,7 @@ async def make_mirror(ctx: CommandContext) -> None:
         replica = Replica(source, target, prefix, dest_prefix)
         async with tasks.running(_report(ctx, replica)):
             revision = invocation.get_int("rev")
-            if revision <= 1:
+            if revision <= 1:  # 0 means no --rev, and revision 1 is the empty store.
                 revision = await replica.copy() + 1
             await replica.follow(revision, invocation.get_int("max-txn-ops"))
 

@@ -92,11 +92,12 @@ def _range(ctx: CommandContext, args: Sequence[str]) -> tuple[bytes, bytes]:
     prefix = ctx.invocation.get_bool("prefix")
     from_key = ctx.invocation.get_bool("from-key")
     key = arg_bytes(args[0])
+    # A key with a range end gets the more specific error at the end of this function.
     if prefix and from_key and (not key or len(args) == 1):
         raise bad_args("--from-key and --prefix flags are mutually exclusive")
     if not key:
         end = ALL_FROM if prefix or from_key else b""
-        return ALL_FROM, end
+        return ALL_FROM, end  # As a key, ALL_FROM is the smallest one.
     if len(args) == 1:
         if prefix:
             return key, prefix_end(key)

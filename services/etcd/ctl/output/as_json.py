@@ -126,7 +126,7 @@ def _members_in_hex(response: pb.MemberListResponse) -> str:
             "ID": f"{member.ID:x}",
             "name": member.name,
             "peerURLs": member.peerURLs,
-            "clientURLS": member.clientURLs,
+            "clientURLS": member.clientURLs,  # Upstream spells it so.
         }
         for member in response.members
     ]
