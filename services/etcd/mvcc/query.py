@@ -98,9 +98,11 @@ def evaluate(keyspace: Keyspace, query: RangeQuery, at: int, current: int) -> Ra
     # One record beyond the limit shows whether there are more. 0 means no limit.
     fetch_limit = query.limit + 1 if unfiltered and query.limit > 0 else 0
     if unfiltered and query.sort_target not in _SORT_KEYS:
+        # The index is in key order, so there is nothing to sort and the scan can stop early.
         records, total = view.collect(fetch_limit, descending)
     else:
-        # With sort order NONE, upstream etcd applies the limit before sorting.
+        # Filtering and sorting need the whole range. The exception is sort order NONE (0) without
+        # filters: upstream etcd then applies the limit first, and sorts the result ascending.
         records, total = view.collect(0 if query.sort_order else fetch_limit)
         if not unfiltered:
             parts = in_batches(records, keyspace.pause)

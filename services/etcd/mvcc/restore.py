@@ -39,6 +39,7 @@ class RestoredState:
         self.revision = 0
         self.compacted = 0
         self.swept: Position = (0, 0)
+        """How far the removal of compacted versions had come in the version log."""
         self.leases: list[LeaseState] = []
         self.log = VersionLog()
         self.keys: dict[bytes, Entry] = {}
@@ -53,7 +54,7 @@ class RestoredState:
         if self.ended:
             raise CorruptDumpError("the dump has data after its end frame")
         is_header = kind == b"H"
-        is_first_frame = self.revision == 0
+        is_first_frame = self.revision == 0  # The header sets it to at least 1.
         if is_header != is_first_frame:
             raise CorruptDumpError("the dump must start with exactly one header frame")
         if is_header:
@@ -77,10 +78,10 @@ class RestoredState:
         subs = list(columns[count : 2 * count])
         lengths = columns[2 * count :]
         at += COUNT.size + _COLUMN_BYTES_PER_ROW * count
-        ends = list(accumulate(lengths, initial=at))
-        if not count or ends[-1] != len(payload):
+        boundaries = list(accumulate(lengths, initial=at))
+        if not count or boundaries[-1] != len(payload):
             raise CorruptDumpError("the dump's row lengths do not match the frame size")
-        records = [payload[start:stop] for start, stop in pairwise(ends)]
+        records = [payload[start:stop] for start, stop in pairwise(boundaries)]
         # Fast path: a record starts with a tag, and then, if its key is shorter than 128 bytes,
         # the key's length in one byte.
         key_ends = [r[1] + 2 if r[1] < 128 else after_key(r) for r in records]
@@ -90,7 +91,7 @@ class RestoredState:
         self._add_versions(row_keys, tags_after_key, records)
         self.log.extend(Chunk(mains, subs, records))
         self.rows += count
-        self.size += ends[-1] - at
+        self.size += boundaries[-1] - at
 
     def _add_versions(self, row_keys: list[bytes], tags: list[int], records: list[bytes]) -> None:
         """Add the records to their keys' entries, converting deletions to `Tombstone` in place."""

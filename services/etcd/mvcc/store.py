@@ -1,4 +1,7 @@
-"""The MVCC store, which holds every key at every revision since the last compaction."""
+"""The MVCC store, which holds every key at every revision since the last compaction.
+
+The *host* is the program that drives the store. It calls `sweep` to free compacted versions.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +41,7 @@ class Store:
         """The number of transactions with more than one change since the process started."""
         self._sweeper = Sweeper(self.keyspace)
         self._sweep_debt = 0
+        """How many versions commits still have to scan. Each change adds `_SWEPT_PER_CHANGE`."""
         self._on_commit: list[CommitCallback] = []
         self._on_load: list[Callable[[int], None]] = []
 
@@ -105,8 +109,8 @@ class Store:
         if self._sweep_debt < _MIN_SWEEP_STEP:
             return
         if self.compaction_hashes.pending:
-            # Hashing does not reduce the debt. Its cost is bounded, as only small stores are
-            # hashed.
+            # A compaction is hashed before anything is freed, so this call only advances the hash
+            # and the debt remains. The cost is bounded, as only small stores are hashed.
             self.sweep(BLOCK_VERSIONS)
         else:
             # Any debt beyond one step carries over to later commits.

@@ -35,6 +35,7 @@ class WriteTxn:
         self._next_pause = _PAUSE_INTERVAL
         self.main = keyspace.revision + 1
         self.changes: list[Change] = []
+        """The (key, new record, previous record) tuples. An index is a change's sub revision."""
 
     @property
     def revision(self) -> int:
@@ -51,6 +52,7 @@ class WriteTxn:
             raise LeaseNotFoundError
         change = self._keyspace.put(len(self.changes), key, value, lease)
         self.changes.append(change)
+        # Attaching to lease 0 detaches the key, which is needless if no key has a lease.
         if lease or lessor.key_leases:
             lessor.attach(key, lease)
         return change[2]

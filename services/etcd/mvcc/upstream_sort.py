@@ -35,6 +35,7 @@ def sort_like_upstream(items: Sequence[_T], key: Callable[[_T], Any], descending
     values = sorted(set(map(key, items)), reverse=descending)
     if len(values) == len(items):
         return stable
+    # `Sorter` sorts integers ascending, so each key is replaced with its rank in the wanted order.
     ranks = {value: rank for rank, value in enumerate(values)}
     sorter = Sorter([ranks[key(item)] for item in items], len(items).bit_length())
     return [items[at] for at in sorter.order]

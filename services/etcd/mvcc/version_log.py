@@ -16,9 +16,11 @@ from typing import Final, NamedTuple
 BLOCK_VERSIONS = 1024
 _MAX_OFFSET: Final = (1 << 32) - 1
 _MAX_SUB: Final = 1 << 62
+"""Greater than any sub revision, for finding the last block that a transaction can be in."""
 _SEARCHED = 128
 """The most versions of one transaction that are searched one by one."""
 _DROPS_PER_SHRINK: Final = 64
+"""A sparse block is tried for shrinking once in this many drops, or always if nearly empty."""
 
 Position = tuple[int, int]
 
@@ -56,7 +58,7 @@ class LogBlock:
         """The records, with None in place of each dropped version."""
         self.live = 0
         self.dropped_last = -1
-        """The offset of the latest drop. The next one often follows it."""
+        """The index in `records` of the latest drop. The next one often follows it."""
 
     def append(self, main: int, sub: int, record: bytes) -> None:
         """Append a version to the block."""
@@ -69,14 +71,14 @@ class LogBlock:
         self.live += 1
 
     def bounds(self, main: int) -> tuple[int, int]:
-        """Return the start and stop offsets of the versions that have this main revision."""
+        """Return the start and stop indexes of the versions that have this main revision."""
         offset = main - self.base
         if offset < 0:
             return 0, 0
         return bisect_left(self.offsets, offset), bisect_right(self.offsets, offset)
 
     def seek(self, position: Position) -> int:
-        """Return the offset of the first version at or after `position`."""
+        """Return the index of the first version at or after `position`."""
         main, sub = position
         start, stop = self.bounds(main)
         if self.subs is None:
@@ -115,7 +117,7 @@ class VersionLog:
         self._tail_capacity -= 1
         if sub or tail.subs is not None:
             tail.append(main, sub, record)
-        else:
+        else:  # `LogBlock.append`, inlined for the common case.
             tail.offsets.append(main - tail.base)
             tail.records.append(record)
             tail.live += 1
@@ -168,7 +170,7 @@ class VersionLog:
                     [subs[i] for i in live] if subs is not None else [0] * len(live),
                     [r for r in records[live[0] : live[-1] + 1] if r is not None],
                 )
-            if stop < len(records):
+            if stop < len(records):  # The block goes beyond `last`, and so do all later blocks.
                 return None
         return None
 
@@ -186,13 +188,15 @@ class VersionLog:
         if block_index < 0:
             raise ValueError(f"the log has no version at revision {main}")
         block = self._blocks[block_index]
+        # Try the version after the latest drop first, and search only if that is the wrong one.
         at = block.dropped_last + 1
         if at == len(block.records) or block.records[at] is not record:
             start, stop = block.bounds(main)
             if sub is not None:
                 start = block.seek(position)
             elif stop - start > _SEARCHED or self._first_positions[block_index] > (main, 0):
-                # The transaction is large, or it starts in an earlier block.
+                # The transaction is large, or may start in an earlier block. Index it, so that the
+                # second call finds the sub revision in `_subs`.
                 self._index_transaction(main, record)
                 self.drop(main, record)
                 return

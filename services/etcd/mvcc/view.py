@@ -1,9 +1,11 @@
 """Reading a key range at a given revision.
 
 A read at the current revision takes each key's newest version, and a historical read searches the
-versions of the keys that it returns. The rest of the range is counted with the index and `churn`.
-Every key of the range is searched only if `churn` does not go back far enough, or has at least as
-many changes to undo as the range has keys.
+versions of the keys that it returns.
+
+To count a range at an earlier revision, the view takes the current count from the index and undoes
+the later creations and deletions, which `churn` records. It searches every key's versions instead
+if `churn` does not go back far enough, or has at least as many changes as the range has keys.
 """
 
 from __future__ import annotations

@@ -173,8 +173,9 @@ class WatchHub:
         """
         if not self._lagging:
             return False
-        # A replay for the oldest watcher picks up the others as it reaches their revisions. Every
-        # other turn goes to the newest, so that a watcher that is only just behind does not wait.
+        # Calls alternate between two watchers. A replay for the one that is furthest behind picks
+        # up the others as it reaches their revisions. The one that is least behind is served too,
+        # so that it does not have to wait for that long replay.
         self._serves_oldest = not self._serves_oldest
         choose = min if self._serves_oldest else max
         chosen = choose(self._lagging, key=_next_revision)

@@ -27,7 +27,8 @@ def prefix_of(key: bytes, end: bytes) -> bytes | None:
     if end == TO_THE_END:
         # Keys are never empty, so these ranges contain all keys.
         return b"" if key in (b"", TO_THE_END) else None
-    # A prefix range ends at the prefix with its last byte incremented: /a/ to /a0.
+    # A prefix range ends at the prefix with its last byte incremented: /a/ to /a0. Trailing 0xFF
+    # bytes cannot be incremented, and are dropped first.
     stem = key.rstrip(b"\xff")
     if stem and end == stem[:-1] + bytes((stem[-1] + 1,)):
         return key
@@ -164,6 +165,7 @@ class WatcherGroup:
             found.append(exact)
         for length in self._used_lengths:
             members = self._prefixes.get(key[:length])
+            # A slice beyond the key's end is the key itself, which would be found a second time.
             if members and length <= len(key):
                 found.append(members)
         if self._ranges.members:

@@ -69,6 +69,7 @@ def save_data_dir(
 
 @contextmanager
 def _explained(source: Path, target: Path) -> Iterator[None]:
+    """Convert an OSError into a BackupError that names both paths."""
     try:
         yield
     except OSError as error:
@@ -142,6 +143,7 @@ def _write_snapshot(machine: StateMachine, path: Path) -> None:
 
 
 def _write_data_dir(machine: StateMachine, old: Member, target: Path, target_wal: Path) -> Identity:
+    # A random cluster token makes the member ID new, and with it the cluster ID.
     member = Member(member_id(old.peer_urls, uuid.uuid4().hex), old.peer_urls, name=old.name)
     machine.cluster = ClusterState([member])
     machine.alarms = Alarms()

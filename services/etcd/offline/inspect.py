@@ -34,6 +34,7 @@ class VerifyResult:
 
 
 def _open(data: DataDir) -> WalSummary:
+    """Lock a data directory and scan its WAL. The caller must unlock the directory."""
     if not data.exists:
         raise BootstrapError(
             f"{data.path} contains no member data", "pass the --data-dir that the member uses"
@@ -58,6 +59,7 @@ def verify(path: Path, wal_dir: Path | None) -> VerifyResult:
     for name in names:
         for _ in read_chunks(store.files, name):  # reading verifies the checksums
             continue
+    # A mark is the WAL's record of a snapshot. The revision comes from the newest snapshot.
     marks = store.newest(wal_summary.marks)
     if marks:
         machine.load(store.read(marks[0]))

@@ -77,6 +77,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
         )
     digest = _file_digest(path) if skip_hash_check else check_digest(path)
     machine = StateMachine()
+    # `backup.read` loads the users and roles into `machine`, and returns the keys and leases.
     with open_snapshot(path) as reader:
         store_dump = backup.read(reader, machine, bump)
     if skip_hash_check:  # The records are unverified, so check that a member could load them.

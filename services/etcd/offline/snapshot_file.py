@@ -51,6 +51,10 @@ def status(path: Path) -> Status:
 
 
 def _status(reader: BoltReader) -> Status:
+    """Hash each bucket's name, keys and values in order, and count the keys of all buckets.
+
+    A leaf is the list of (key, value) pairs on one page. The bucket `key` is in revision order.
+    """
     crc = revision = keys = 0
     for bucket in reader.buckets():
         crc = crc32c(bucket, crc)

@@ -16,7 +16,7 @@ class AppendStats:
         self.count = 0
         self._bytes = 0
         self._recent: deque[tuple[float, int, int]] = deque(maxlen=_SAMPLES)
-        """The time and the totals after each of the last records."""
+        """For each recent call of `record`: its time, and the totals of messages and bytes."""
 
     def record(self, count: int, size: int) -> None:
         """Count messages that have `size` bytes in total."""
@@ -31,11 +31,11 @@ class AppendStats:
         """Return the messages and bytes per second. Both are 0 after a second without messages."""
         if self._idle(time.monotonic()):
             return 0.0, 0.0
-        start, count, size = self._recent[0]
+        start, count_at_start, bytes_at_start = self._recent[0]
         seconds = self._recent[-1][0] - start
         if not seconds:
             return 0.0, 0.0
-        return (self.count - count) / seconds, (self._bytes - size) / seconds
+        return (self.count - count_at_start) / seconds, (self._bytes - bytes_at_start) / seconds
 
     def _idle(self, now: float) -> bool:
         return not self._recent or now - self._recent[-1][0] > _IDLE_SECONDS

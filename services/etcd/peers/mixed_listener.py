@@ -38,6 +38,7 @@ async def accept_mixed(
 async def _serve(
     connection: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext
 ) -> None:
+    """Peek at a connection's first byte, and start the protocol with or without TLS."""
     loop = asyncio.get_running_loop()
     with connection, suppress(OSError):
         readable = asyncio.Event()
@@ -47,4 +48,5 @@ async def _serve(
         finally:
             loop.remove_reader(connection.fileno())
         context = tls if connection.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE else None
+        # The transport gets a duplicate, because the `with` statement closes the original.
         await loop.connect_accepted_socket(protocol, connection.dup(), ssl=context)

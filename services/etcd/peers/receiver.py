@@ -63,7 +63,7 @@ class IncomingFile:
         self._at += len(chunk)
 
     async def finish(self) -> None:
-        """Sync, publish and verify the file after its last chunk."""
+        """Sync the file after its last chunk, publish it under its final name, and verify it."""
         observe = self._observe
         sender = self._sender
         outcome = "failures"
@@ -121,6 +121,7 @@ class Receiver(asyncio.Protocol):
         """The ID of the remote member, or 0 before the handshake."""
         self._inbox = inbox
         self._has_sent_data = False
+        """Whether the peer has sent anything. Only its first bytes can be an HTTP request."""
         self._frames = FrameReader()
         self._transport: asyncio.Transport | None = None
         self._handle_frames: Callable[[list[tuple[FrameKind, bytes]]], None] = self._handle_hello

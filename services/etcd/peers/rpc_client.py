@@ -79,6 +79,7 @@ async def call_url(
     try:
         stream = await dial(url, Hello(ConnectionPurpose.RPC, 0, 0, 0), context)
     except TimeoutError:
+        # Upstream etcd never answers the handshake. If it is the peer, raise a clearer error.
         await refuse_upstream(url, context)
         raise
     try:

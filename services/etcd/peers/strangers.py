@@ -14,12 +14,14 @@ from services.etcd.urls import address_of
 log = logging.getLogger("strake.etcd.peers")
 
 _REQUEST = re.compile(rb"(?:GET|HEAD|PUT|POST|DELETE|OPTIONS|PRI) ([/*]\S*)")
+"""The start of an HTTP request, with its path. HTTP/2 connections begin with `PRI *`."""
 _UPSTREAM = (
     "this peer is upstream etcd, and a cluster cannot mix its members with this implementation's",
     "start all members with one implementation, and with a new discovery token; "
     "move existing data with a snapshot or with etcdctl import",
 )
 _UPSTREAM_PATHS = (b"/raft", b"/downgrade/", b"/members/", b"/leases")
+"""The paths that members of upstream etcd request from their peers."""
 _PROBE_SECONDS = 2.0
 _CLIENT = ("this is a peer URL, which serves no clients", "use a client URL, usually on port 2379")
 

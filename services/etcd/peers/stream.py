@@ -51,6 +51,8 @@ class Stream:
 
     async def next_frame(self) -> tuple[FrameKind, bytes]:
         """Return the next frame. Raises PeerError, OSError."""
+        # The first pass feeds nothing, and finds a frame that is already buffered. Closing the
+        # generator removes the returned frame from the buffer, and leaves any later ones there.
         data = b""
         while True:
             with closing(self._frames.feed(data)) as frames:
@@ -113,6 +115,7 @@ async def _handshake(stream: Stream, hello: Hello, url: str) -> None:
 
 
 async def _check_names(stream: Stream) -> None:
+    """If the peer's certificate has no allowed name, tell the peer and raise PeerError."""
     try:
         check_names(stream.writer.get_extra_info("ssl_object"))
     except PeerError:

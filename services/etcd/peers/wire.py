@@ -6,7 +6,8 @@
     refused, gone  error message
     message        fixed fields (see `encode_message`) | context | snapshot mark | entries
 
-Integers are little-endian. The CRC-32C covers kind and body.
+Integers are little-endian. The CRC-32C covers kind and body. A snapshot mark is a snapshot's index,
+term and membership, encoded as in the WAL.
 """
 
 from __future__ import annotations
@@ -149,6 +150,7 @@ class FrameReader:
 
 
 def _kind(number: int) -> FrameKind:
+    """Convert a number that `_KINDS` lacks, which raises the PeerError for an unknown type."""
     try:
         return FrameKind(number)
     except ValueError:

@@ -61,7 +61,9 @@ class ClientPorts:
         self._tls = tls
         self._servers: list[Server] = []
         self._main: Server | None = None
+        """Serves gRPC on the client URLs, and HTTP too unless that has URLs of its own."""
         self._http: Server | None = None
+        """Serves `--listen-client-http-urls`."""
         self._v2: V2Api | None = None
         urls = (
             *config.listen_client_urls,
@@ -126,6 +128,8 @@ class ClientPorts:
             return await api.handle(request)
 
         rules = http_access.AccessRules(flags["cors"], flags["host_whitelist"])
+        # The gateway ignores a certificate's common name, and so rejects clients that have one.
+        # With `--strict-cert-auth` (`services.strict`), it takes that name as the user instead.
         cert_auth = gateway_enabled and node.settings.client_cert_auth and not services.strict
         redirected = http_access.for_users_only(
             services.strict, redirecting(route, gateway_enabled)
@@ -138,6 +142,7 @@ class ClientPorts:
             MethodTable(services.methods()), no_http if separate_http else http, limits
         )
         self._http = Server(MethodTable(()), http, limits)
+        # A client without TLS has no certificate to check, so plain metrics URLs stay open.
         metrics_for_users = http_access.for_users_only(services.strict, metrics_only)
         metrics = Server(
             MethodTable(()),
@@ -167,6 +172,7 @@ class ClientPorts:
     async def _serve(self, server: Server, urls: Collection[str]) -> None:
         for url in urls:
             secure = url.startswith(("https:", "unixs:"))
+            # If a TLS URL is also listed without TLS, its socket accepts both. See `_bind`.
             plain_url = url.replace("s:", ":", 1)
             also_plain = plain_url in urls
             await server.serve(self._sockets[url], self._tls if secure else None, also_plain)

@@ -139,7 +139,7 @@ class HttpApi:
     # Each check returns its problem, or "" if it passes.
 
     async def _serializable_read(self) -> str:
-        self._machine.store.get(b"a")
+        self._machine.store.get(b"a")  # Any key will do: the check is that the read returns.
         return ""
 
     async def _linearizable_read(self) -> str:

@@ -97,6 +97,7 @@ def with_access_control(
 def for_users_only(strict: StrictAuth | None, handler: HttpHandler) -> HttpHandler:
     """Wrap `handler` so that, with `strict`, it serves only the clients that `strict` admits.
 
+    `strict` has the rules of `--strict-cert-auth`, and is None without that flag.
     Anybody may get /health and /version, and only root may get /debug/vars.
     """
     if strict is None:
@@ -112,7 +113,10 @@ def for_users_only(strict: StrictAuth | None, handler: HttpHandler) -> HttpHandl
 
 
 def host_name(value: str) -> str:
-    """Strip the port from a Host header. A value that is not host:port is returned unchanged."""
+    """Strip the port from a Host header. A value that is not host:port is returned unchanged.
+
+    `[::1]:2379` gives `::1`, while `[::1]` and `::1` have no port and stay as they are.
+    """
     host, colon, port = value.rpartition(":")
     if not colon or "]" in port:
         return value

@@ -1,4 +1,8 @@
-"""Prometheus metrics that are read from the node and the gRPC server, under etcd's names."""
+"""Prometheus metrics that are read from the node and the gRPC server, under etcd's names.
+
+Each `Family` has a function that is called on every scrape. It returns a number, or samples of the
+form (suffix of the metric name, labels, value).
+"""
 
 # Long lines keep the table readable, with one metric per line.
 # ruff: noqa: E501
@@ -153,7 +157,11 @@ _KINDS = {Kind.BATCH: "unary", Kind.BIDI: "bidi_stream"}
 
 
 def _methods(server: Server) -> Iterator[tuple[Labels, bool, MethodStats]]:
-    """Yield each gRPC method's labels, whether the method is batched, and its counters."""
+    """Yield each gRPC method's labels, whether the method is batched, and its counters.
+
+    A batched method is unary, and the transport passes its calls to the handler in groups. Its
+    numbers of messages are reported from its numbers of calls.
+    """
     for path, method in server.router.methods.items():
         _, service, name = path.decode().split("/")
         kind = _KINDS.get(method.kind, method.kind.value)

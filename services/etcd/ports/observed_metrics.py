@@ -79,6 +79,7 @@ def register(registry: Registry) -> None:
     add("etcd_mvcc_db_open_read_transactions", GAUGE, _BBOLT)
     add("etcd_network_server_stream_failures_total", COUNTER, "Not recorded: see grpc_server_handled_total.", ("API", "Type"))
     # fmt: on
+    # A labelled counter has no series until it is observed, so create these at zero.
     for action in ("create", "set"):
         observe("etcd_debugging_store_writes_total", 0, action)
     observe("etcd_debugging_store_reads_total", 0, "getRecursive")

@@ -9,6 +9,7 @@ from services.etcd.rpc.gateway import PREFIXES
 from services.lib.transport.http import HttpHandler, HttpRequest, HttpResponse, Reply
 
 _SAFE = "/:@$&+,;=~-._"
+"""The punctuation that Go does not percent-encode in a path."""
 _ENTITIES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
 _NOT_ASCII = {code: f"%{code:02x}" for code in range(0x80, 0x100)}
 _HTML = ("content-type", "text/html; charset=utf-8")
@@ -23,7 +24,7 @@ def clean_path(path: str) -> str:
 def redirecting(handler: HttpHandler, gateway: bool) -> HttpHandler:
     """Wrap `handler` so that non-canonical paths get a 301 redirect.
 
-    `gateway` is whether `handler` also serves the JSON gateway, whose root redirects to `/v3/`.
+    `gateway` is whether `handler` also serves the JSON gateway, so that `/v3` redirects to `/v3/`.
     """
     roots = {PREFIXES[0].rstrip("/")} if gateway else set[str]()
 
@@ -34,7 +35,7 @@ def redirecting(handler: HttpHandler, gateway: bool) -> HttpHandler:
         canonical = clean_path(path)
         if canonical in roots:
             canonical += "/"
-        if canonical == path or request.method == "CONNECT":
+        if canonical == path or request.method == "CONNECT":  # ServeMux exempts CONNECT too.
             return handler(request)
         return _redirect(request, canonical)
 

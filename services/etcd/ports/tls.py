@@ -58,6 +58,7 @@ def ciphers(suites: str) -> str:
     """Convert comma-separated Go cipher suite names to an OpenSSL list. Raises OptionError."""
     names: list[str] = []
     for suite in filter(None, suites.split(",")):
+        # Go also accepts the names of the CHACHA20_POLY1305 suites without `_SHA256`.
         known = _SUITES.get(suite) or _SUITES.get(suite + "_SHA256")
         if known is None:
             raise OptionError(
@@ -147,6 +148,7 @@ def _load_peer_contexts(
     if files.client_auth or files.trusted_ca:
         server.verify_mode = ssl.CERT_REQUIRED
     for context in (server, client):
+        # Trust every certificate in the CA file, even an intermediate CA without its root.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = _VERSIONS[extra["tls_min_version"]]
         context.maximum_version = _VERSIONS[extra["tls_max_version"]]

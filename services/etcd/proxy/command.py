@@ -90,6 +90,7 @@ class ProxyProgram:
             option.flag._replace(repeated=option.read is strings) for option in self.options
         ]
         arguments = list(argv)
+        # Flags may precede the subcommand. If there is none, the error names the first argument.
         subcommand_index = first_argument(argv, declared, _DIALECT) or 0
         subcommand = arguments.pop(subcommand_index)
         if subcommand != "start":

@@ -88,6 +88,7 @@ async def _discover(flags: Flags, ca_file: str) -> list[Target]:
     except OSError as error:
         raise OptionError(f"cannot load the CA file {ca_file}: {error}") from error
     valid = await asyncio.gather(*(_is_valid(t.endpoint, domain, context) for t in targets))
+    # If `--endpoints` was set explicitly, an empty result makes the caller fall back to it.
     if not any(valid) and "endpoints" not in flags.origins:
         raise OptionError(
             f"no endpoint in the SRV records has a trusted certificate for {domain}",
@@ -178,6 +179,7 @@ async def dial(endpoint: Endpoint, listeners: Sockets) -> socket.socket:
         *others, last = await resolve(endpoint, listeners)
     except OptionError as error:
         raise OSError(error.message) from error
+    # Try each address in turn. Only the last one's error is raised.
     for address in others:
         with contextlib.suppress(OSError):
             return await _connect(_family(address), (address, endpoint.port))

@@ -108,6 +108,7 @@ def _storage_apply_response(r: Raft, message: Message) -> None:
 def _applied(r: Raft, index: int, entries: Sequence[Entry] = ()) -> None:
     """Record that the host has applied the log up to `index`."""
     r.log.applied_to(max(index, r.log.applied), entries)
+    # Propose to leave a joint configuration once the change that entered it has been applied.
     auto_leave = r.tracker.config.auto_leave and r.role is Role.LEADER
     if auto_leave and r.log.applied >= r.pending_conf_index:
         # The proposal is dropped during a leadership transfer. It is retried when the next entry is

@@ -87,6 +87,8 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     A node grants its vote if it has not voted for another candidate in this term, knows no leader
     for this term, and the candidate's log is at least as up-to-date as its own. Learners vote too,
     because the candidate may have a newer configuration in which the learner is a voter.
+
+    A pre-vote for a future term commits the node to nothing, so only the log is compared.
     """
     is_pre_vote = m.type is MessageType.PRE_VOTE
     can_vote = (
@@ -131,6 +133,7 @@ def accept_term(r: Raft, m: Message) -> bool:
         return False
     is_pre_vote = m.type is MessageType.PRE_VOTE
     pre_vote_granted = m.type is MessageType.PRE_VOTE_RESP and not m.reject
+    # These two carry the term that a pre-candidate would start, which no node has entered yet.
     if not is_pre_vote and not pre_vote_granted:
         r.logger.info("%x received %s with higher term %d", r.id, m.type.text, m.term)
         r.become_follower(m.term, m.sender if m.type in _FROM_LEADER else NONE)

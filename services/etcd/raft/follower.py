@@ -45,7 +45,7 @@ def _snapshot(r: Raft, m: Message) -> None:
 def handle_append(r: Raft, m: Message) -> None:
     """Append the leader's entries, or reject them with a hint of where the logs may match."""
     log = r.log
-    if m.index < log.committed:
+    if m.index < log.committed:  # Committed entries already match, so report that much.
         r.send(MessageType.APP_RESP, m.sender, index=log.committed)
         return
     last = log.accept_append(m.index, m.log_term, m.entries, m.commit)
@@ -67,7 +67,10 @@ def handle_append(r: Raft, m: Message) -> None:
 
 
 def handle_heartbeat(r: Raft, m: Message) -> None:
-    """Advance the commit index and respond. The leader caps the index at this node's match."""
+    """Advance the commit index and respond.
+
+    The leader sends no higher index than the one up to which this node's log is known to match.
+    """
     r.log.commit_to(m.commit)
     r.send(MessageType.HEARTBEAT_RESP, m.sender, context=m.context)
 
@@ -95,6 +98,7 @@ def _forward_to_leader(r: Raft, m: Message) -> None:
 
 
 def _forget_leader(r: Raft, m: Message) -> None:
+    # A node without a leader votes at once, which would break the leader's lease.
     if r.config.read_mode is ReadMode.LEASE:
         r.logger.warning("%x ignoring MsgForgetLeader because reads are lease-based", r.id)
     else:
@@ -108,7 +112,7 @@ def _timeout_now(r: Raft, m: Message) -> None:
 
 
 def _read_index_response(r: Raft, m: Message) -> None:
-    if len(m.entries) == 1:
+    if len(m.entries) == 1:  # The entry's data is the context of the read request.
         r.read_states.append(ReadState(m.index, m.entries[0].data))
 
 

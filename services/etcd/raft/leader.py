@@ -130,7 +130,7 @@ def _accepted(r: Raft, m: Message, progress: Progress) -> None:
         # snapshot, to continue from the log.
         progress.become_probe()
         progress.become_replicate()
-    from_peer = m.sender != r.id
+    from_peer = m.sender != r.id  # The leader acknowledges its own entries once they are stable.
     if commit.maybe_commit(r):
         replication.broadcast_append(r)
     elif from_peer and progress.can_bump_commit(r.log.committed):
@@ -159,7 +159,7 @@ def _snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
     if progress.state is not ProgressState.SNAPSHOT:
         return
     if m.reject:
-        progress.pending_snapshot = 0
+        progress.pending_snapshot = 0  # Otherwise probing would start after the lost snapshot.
     progress.become_probe()
     # Wait for the follower's MsgAppResp if the snapshot was delivered. If it failed, wait one
     # heartbeat interval before retrying.
@@ -174,7 +174,7 @@ def _unreachable(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _transfer(r: Raft, m: Message, progress: Progress) -> None:
-    to = m.sender
+    to = m.sender  # In this message, the sender field names the node that is to take over.
     if progress.is_learner:
         return
     if to == r.id:

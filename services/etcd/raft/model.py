@@ -37,7 +37,12 @@ class EntryType(IntEnum):
 
 
 class MessageType(IntEnum):
-    """The type of a message. The values match raft.proto."""
+    """The type of a message. The values match raft.proto.
+
+    HUP makes a node campaign, and BEAT makes a leader send heartbeats. PROP proposes entries, APP
+    appends them to a follower's log, and SNAP carries a snapshot. TIMEOUT_NOW tells the target of a
+    leadership transfer to campaign at once.
+    """
 
     HUP = 0
     BEAT = 1

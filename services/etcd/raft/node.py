@@ -227,6 +227,7 @@ class Node:
         snapshot: Snapshot | None,
         committed: tuple[Entry, ...],
     ) -> tuple[Message, ...]:
+        """Return the messages for other nodes, and keep those for this node until `advance`."""
         r = self._raft
         out = r.messages
         steps = self._advance_steps
@@ -247,6 +248,10 @@ class Node:
         snapshot: Snapshot | None,
         committed: tuple[Entry, ...],
     ) -> tuple[Message, ...]:
+        """Return the messages that may be sent at once, and the work for the local threads.
+
+        Messages that must wait for the write are attached to it as its `responses`.
+        """
         r = self._raft
         out = r.messages
         if entries or hard or snapshot or r.messages_after_append:

@@ -88,6 +88,7 @@ class ReadTracker:
 
     def confirm(self, voters: JointConfig) -> list[PendingRead]:
         """Remove and return the requests whose round a quorum has acknowledged, oldest first."""
+        # The calculation of the commit index works for round numbers too.
         confirmed = voters.committed_index(self._acks)
         if confirmed <= self._confirmed:
             return []

@@ -29,6 +29,7 @@ from services.etcd.raft.tracker import ProgressTracker
 _DEFERRED = frozenset({MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP})
 """The responses that may be sent only once the state that they report is persisted."""
 _TERMLESS = frozenset({MessageType.PROP, MessageType.READ_INDEX})
+"""The requests that are forwarded without a term, so that a leader of any term accepts them."""
 
 
 class Raft:
@@ -78,6 +79,8 @@ class Raft:
         self.messages_after_append: list[Message] = []
         self.read_states: list[ReadState] = []
         self.reads = ReadTracker()
+        # The leader accepts no configuration change until `pending_conf_index` is applied.
+        # `restored_index` is the index of the last snapshot that was restored from a leader.
         self.pending_conf_index = self.restored_index = 0
         self.uncommitted_size = 0
         self.ticks = self.election_elapsed = self.heartbeat_elapsed = 0
@@ -180,7 +183,7 @@ class Raft:
 
         Returns False if they would exceed the uncommitted size limit. Empty payloads are always
         accepted, because a leader's first entry and leaving a joint configuration must succeed
-        under any load.
+        under any load. While nothing is uncommitted, entries of any size are accepted.
         """
         size = payload_size(entries)
         current = self.uncommitted_size
@@ -189,6 +192,7 @@ class Raft:
             return False
         self.uncommitted_size = current + size
         self.log.append(entries)
+        # The leader counts towards the quorum only when this response returns, after the write.
         self.send(MessageType.APP_RESP, self.id, index=entries[-1].index)
         return True
 

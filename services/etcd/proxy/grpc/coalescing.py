@@ -29,6 +29,7 @@ class Coalescer(Generic[K, V]):
         self._fetch = fetch
         self._pause = pause
         self._next: dict[K, asyncio.Future[V | GrpcError]] = {}
+        """For each key, the future result of the request that has not started yet."""
         self._tasks: dict[K, asyncio.Task[None]] = {}
 
     def join(self, key: K) -> asyncio.Future[V | GrpcError]:
@@ -74,7 +75,7 @@ class Pipeline:
     async def add(self, awaited: asyncio.Future[Any] | None, step: Callable[[], None]) -> None:
         """Run `step` after `awaited` and all earlier steps. Wait if too many are pending."""
         self._steps.append((awaited, step))
-        if len(self._steps) == 1:
+        if len(self._steps) == 1:  # Otherwise `_advance` is already waiting for an earlier step.
             self._advance()
         elif len(self._steps) >= _MAX_PENDING:
             await self.finish()

@@ -3,6 +3,9 @@
 The proxy does not use grpcio, for three reasons. It must know whether a failed request can have
 reached the member. It must slow down one stream without slowing the others. And each message
 would cross between grpcio's threads and the event loop, which costs more than forwarding it.
+
+`sid` is a stream ID, and 0 stands for the connection. `frames.MIN_FRAME` is HTTP/2's default limit
+on the size of a frame, which this client keeps to in both directions.
 """
 
 from __future__ import annotations
@@ -54,7 +57,9 @@ class Connection(asyncio.Protocol):
         """0 until the member's first SETTINGS frame has arrived."""
         self._initial_window = frames.DEFAULT_WINDOW
         self._window = frames.DEFAULT_WINDOW
+        """The bytes that the connection's flow control allows to send."""
         self._unacknowledged = 0
+        """Received bytes that have not been added to the member's connection window again."""
         self.last_read = self._loop.time()
         self.retired: asyncio.Future[str] = self._loop.create_future()
         """Resolves to the reason once the connection takes no new calls."""
@@ -86,7 +91,7 @@ class Connection(asyncio.Protocol):
             self._send_data(stream)
 
     def resume(self, stream: Stream) -> None:
-        """Let the member continue a stream that was `paused`."""
+        """Unpause a stream, and refill the member's window for it if half has been used."""
         stream.paused = False
         if stream.unacknowledged >= _STREAM_WINDOW // 2 and stream.sid in self._streams:
             self._write(frames.window_update(stream.sid, stream.unacknowledged))
@@ -187,6 +192,7 @@ class Connection(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         settings = ((frames.ENABLE_PUSH, 0), (frames.INITIAL_WINDOW_SIZE, _STREAM_WINDOW))
         self._write(frames.PREFACE + frames.settings(settings))
+        # Open the connection's window fully, so that a paused stream cannot hold up the others.
         self._write(frames.window_update(0, frames.MAX_WINDOW - frames.DEFAULT_WINDOW))
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -270,6 +276,7 @@ class Connection(asyncio.Protocol):
         if len(self._header_block) > _MAX_HEADER_BLOCK:
             raise TransportError("the endpoint sent too many headers")
         if flags & frames.END_HEADERS:
+            # Only trailers are used, but every block must be decoded to keep HPACK's table in step.
             headers = self._decoder.decode(self._header_block)
             if stream is not None and self._header_flags & frames.END_STREAM:
                 if stream.unsent or not stream.closing:  # our half is still open
@@ -290,6 +297,7 @@ class Connection(asyncio.Protocol):
         for stream in self._streams.values():
             stream.window += window - self._initial_window
         self._initial_window = window
+        # An omitted setting keeps its value. In the first frame, omitting it means no limit.
         default_max_streams = self._max_streams or frames.MAX_STREAM_ID
         self._max_streams = settings.get(frames.MAX_CONCURRENT_STREAMS, default_max_streams)
         self._send_blocked()

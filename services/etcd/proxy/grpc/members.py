@@ -112,11 +112,13 @@ class Member:
         finally:
             connection.retire("the endpoint is no longer used")
             await monitors.cancel()
-        if "too_many_pings" in reason:
+        if "too_many_pings" in reason:  # The member's GOAWAY says that it is pinged too often.
             self._ping_interval *= 2
         self._report(Health.DOWN, reason)
 
     async def _follow_leader(self, connection: Connection) -> None:
+        """Keep the Watch stream open, and derive the member's health from what it delivers."""
+        # The queue gets the stream's messages, and then its error, or None for the status OK.
         outcomes = asyncio.Queue[bytes | GrpcError | None]()
         while True:
             put = outcomes.put_nowait
@@ -138,7 +140,8 @@ class Member:
         while True:
             last_read = connection.last_read
             await asyncio.sleep(max(last_read + self._ping_interval - clock(), _RETRY_DELAY))
-            # A member that has never answered cannot accept calls, so none would ever be open.
+            # A member that is DOWN is pinged even without an open call. If it has never answered,
+            # no call can have been opened, and its silence would otherwise go unnoticed.
             wanted = connection.busy or settings.ping_without_calls or self.health is Health.DOWN
             if connection.last_read == last_read and wanted:
                 connection.ping()

@@ -54,6 +54,7 @@ class Namespace:
 
     def _add(self, kind: str, message: Any) -> None:
         # An empty key stays empty, so that the member rejects it as it would without a namespace.
+        # The name of a lock or an election gets the prefix even if it is empty.
         if kind in _RANGES and message.key:
             message.key, message.range_end = self.range(message.key, message.range_end)
         for field in _KEYS.get(kind, ()):

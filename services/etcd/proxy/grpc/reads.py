@@ -3,6 +3,10 @@
 A cached response is used only after the member has confirmed that the caller may read the range
 and that the revision is unchanged. That check reads no keys, and concurrent callers share it. So
 the cache is never stale, even if other clients write or permissions change.
+
+With *ordering* (`--experimental-serializable-ordering`), a serializable read must not return an
+older revision than the *floor*, the highest revision that had been read when the request arrived.
+If it does, or if there is no floor yet, it is repeated as a linearizable read.
 """
 
 from __future__ import annotations
@@ -31,6 +35,7 @@ def header_of(response: bytes) -> rpc_pb2.ResponseHeader:
     if response[:1] == b"\x0a" and response[1] < 0x80:
         header_size = response[1]
         response = response[: 2 + header_size]
+    # CompactionResponse has no field but the header, so it can parse any response.
     return rpc_pb2.CompactionResponse.FromString(response).header
 
 
@@ -101,6 +106,7 @@ class Reads:
         if not self._is_in_order(response, floor):
             request = rpc_pb2.TxnRequest.FromString(raw)
             ops = (*request.success, *request.failure)
+            # Only a transaction that consists of serializable reads can be stale and be repeated.
             if all(op.request_range.serializable for op in ops):
                 for op in ops:
                     op.request_range.serializable = False
@@ -135,7 +141,9 @@ class Reads:
     async def _check(
         self, metadata_and_range: tuple[Metadata, bytes, bytes]
     ) -> rpc_pb2.ResponseHeader:
-        # A member checks the permissions for both branches, and runs only the empty one.
+        """Return the member's current header. Raises GrpcError if the range may not be read."""
+        # A transaction without comparisons takes its success branch, which is empty here. The
+        # member checks the permissions for the failure branch too, but reads no keys.
         metadata, key, end = metadata_and_range
         read = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True, count_only=True)
         request = rpc_pb2.TxnRequest(failure=[rpc_pb2.RequestOp(request_range=read)])

@@ -64,6 +64,7 @@ class Registration:
             await asyncio.sleep(_RETRY_DELAY)
 
     async def _hold_lease(self, keepalives: Keepalives, ttl: int) -> None:
+        """Register under a new lease, and renew it until a renewal reports that it has expired."""
         grant = rpc_pb2.LeaseGrantRequest(TTL=ttl).SerializeToString()
         granted = await self._call("Lease/LeaseGrant", grant, _TIMEOUT)
         lease = rpc_pb2.LeaseGrantResponse.FromString(granted).ID
@@ -72,7 +73,7 @@ class Registration:
             log.info("registered gRPC proxy", extra=fields(addr=self._address, lease_ttl=ttl))
             while ttl > 0:
                 await asyncio.sleep(ttl / 3)
-                renewed = await keepalives.renewals.get(((), lease))
+                renewed = await keepalives.renewals.get(((), lease))  # without credentials
                 ttl = rpc_pb2.LeaseKeepAliveResponse.FromString(renewed).TTL
             log.warning("the proxy's registration expired")
         finally:
@@ -82,7 +83,7 @@ class Registration:
 
     def _entry(self, lease: int) -> rpc_pb2.PutRequest:
         metadata = json.dumps({"name": socket.gethostname()}, separators=(",", ":"))
-        entry = {"Op": 0, "Addr": self._address, "Metadata": metadata}
+        entry = {"Op": 0, "Addr": self._address, "Metadata": metadata}  # Op 0 means "add".
         value = json.dumps(entry, separators=(",", ":")).encode()
         return rpc_pb2.PutRequest(
             key=self._prefix + self._address.encode(), value=value, lease=lease

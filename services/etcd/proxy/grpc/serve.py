@@ -100,6 +100,7 @@ def _check_resolver(flags: Flags) -> None:
 
 
 def _advertised(flags: Flags, listeners: Sockets) -> str:
+    """Return the proxy's address for the member list, or '' to list the cluster's members."""
     if "advertise_client_url" in flags.origins:
         return str(flags["advertise_client_url"])
     host = flags["listen_addr"].host

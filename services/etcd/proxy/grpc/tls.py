@@ -74,6 +74,7 @@ class MemberTls:
         self._key = flags["key"]
         self._skip_verify = flags["insecure_skip_tls_verify"]
         self._by_default = bool(self._ca or self._certificate or self._skip_verify)
+        """Whether an endpoint that has no scheme uses TLS."""
         if bool(self._certificate) != bool(self._key):
             raise OptionError("--cert and --key must be set together")
         if self._skip_verify:

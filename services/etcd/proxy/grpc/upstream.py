@@ -102,7 +102,10 @@ class Upstream:
 
     @contextmanager
     def fail_on_leader_loss(self, call: StreamCall) -> Iterator[None]:
-        """End a call that requires a leader if no member has one, now or during the block."""
+        """End a call that requires a leader if no member has one, now or during the block.
+
+        A client asks for this with the metadata `REQUIRE_LEADER`.
+        """
         if REQUIRE_LEADER in call.metadata:
             if self._leaderless:
                 raise GrpcError(ErrorCode.NO_LEADER.status, ErrorCode.NO_LEADER.text)

@@ -36,6 +36,7 @@ class Connection:
         self._timeouts = timeouts
         self._parser = ResponseParser()
         self._unread = b""
+        """The start of the body, which arrived together with the response's headers."""
         self.reused = False
         """Whether the connection has carried an earlier request."""
 
@@ -53,7 +54,7 @@ class Connection:
 
     async def send(self, request: bytes) -> Response:
         """Send a request, and return the response without its body."""
-        self._parser = ResponseParser(None)
+        self._parser = ResponseParser(None)  # No size limit, because a watch streams without end.
         self._writer.write(request)
         async with asyncio.timeout(self._timeouts.write):
             await self._writer.drain()

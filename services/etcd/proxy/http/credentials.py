@@ -42,6 +42,7 @@ class Credentials:
             self.certificate = peer_certificate
             self.key = peer_key
             self.ca = self.ca or peer.trusted_ca
+        # The self-signed certificates of --auto-tls cannot be verified.
         self.skip_verify: bool = flags["auto_tls"] and not self.ca
         if self.certificate or self.ca:
             self.context()  # report invalid files at startup
@@ -50,7 +51,7 @@ class Credentials:
         """Return the context for a new connection. A renewed certificate takes effect here."""
         context = self._context
         if self.certificate:
-            with contextlib.suppress(OSError):
+            with contextlib.suppress(OSError):  # Unreadable files do not fail the connection.
                 context.load_cert_chain(self.certificate, self.key)
         return context
 

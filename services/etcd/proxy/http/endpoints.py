@@ -21,6 +21,7 @@ class Endpoints:
         self._failure_wait = failure_wait
         self._clock = clock
         self._retry_at = dict.fromkeys(urls, 0.0)
+        """The time from which each URL may be used. URLs are tried in the order of this dict."""
 
     def for_another_protocol(self) -> Endpoints:
         """Return an empty list with the same settings, whose failures do not affect this one."""
@@ -37,7 +38,7 @@ class Endpoints:
         return [url for url, retry_at in self._retry_at.items() if retry_at <= now]
 
     def failed(self, url: str, reason: str) -> None:
-        """Leave out a URL for a while. Afterwards it comes last, so that clients stay put."""
+        """Leave out a URL for a while. It then comes last, so that requests do not move back."""
         if url not in self._retry_at:
             return
         if url in self.available():

@@ -90,7 +90,7 @@ class Forwarder:
                     self._endpoints.demote(url)
                 if response.status != HTTPStatus.LOOP_DETECTED:
                     return response
-                maybe_applied = False
+                maybe_applied = False  # The request came back to a proxy, and reached no member.
                 reason = LOOP
             except OSError as error:
                 reason = describe(error)
@@ -127,6 +127,8 @@ class Forwarder:
             length = head.headers.get("content-length", "")
             # A placeholder of zeros, because the response to HEAD has only the body's length.
             return bytes(int(length) if length.isdecimal() else 0)
+        # A connection that is already reusable has received the whole body along with the headers,
+        # so there is nothing to stream.
         if "content-length" not in head.headers and not connection.reusable:
             return self._stream(url, connection)
         body = await connection.read_all()

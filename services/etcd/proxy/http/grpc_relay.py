@@ -31,7 +31,9 @@ _LOOP_DETECTED = "httpproxy: proxy loop detected"
 
 
 class GrpcRelay:
-    """Forwards calls to the first available endpoint. `name` is as in `HttpProxy`.
+    """Forwards calls to the first available endpoint, over one `Link` (a gRPC channel) for each.
+
+    `name` identifies this proxy in the metadata `via`, where it reveals a forwarding loop.
 
     A member without the v3 API still serves HTTP, so failures here never count for `endpoints`.
     """
@@ -47,6 +49,7 @@ class GrpcRelay:
         self._name = name
         self._credentials = credentials
         self._members = endpoints
+        """The list that HTTP requests use. `_endpoints` follows it, with failures of its own."""
         self._metrics = metrics
         self._endpoints = endpoints.for_another_protocol()
         ca, certificate, key = (

@@ -50,6 +50,7 @@ class HttpProxy:
         self._forwarder = Forwarder(
             endpoints, connections, lambda request: metrics.attempt_failed(request.method)
         )
+        # A proxy has no users, so only the rules for origins and hosts apply.
         self._guarded = with_access_control(rules, lambda: False, self._route)
 
     async def handle(self, request: HttpRequest) -> HttpResponse:
@@ -87,6 +88,7 @@ class HttpProxy:
         body = await request.body.read_up_to(self._max_body + 1)
         if len(body) > self._max_body:
             return message_response(413, "httpproxy: the request body is too large")
+        # The server decodes as Latin-1. Percent-encode the bytes that are not visible ASCII.
         target = quote_from_bytes(request.target.encode("latin-1"), string.punctuation)
         repeatable = is_repeatable(method, target, body)
         outgoing = Outgoing(method, target, self._headers(request), body, repeatable)
@@ -105,11 +107,12 @@ class HttpProxy:
         return HttpResponse(response.status, headers, response.body, response.tunnel)
 
     def _headers(self, request: HttpRequest) -> dict[str, str]:
+        """Return the headers to forward. Repeated ones are joined, and values are read as UTF-8."""
         received: dict[str, str] = {}
         for name, value in request.headers:
             _append(received, name, value.encode("latin-1").decode(errors="replace"))
         headers = end_to_end(received)
-        headers.pop("expect", None)
+        headers.pop("expect", None)  # The body has been read, and is sent at once.
         _append(headers, "via", f"{request.version} {self._name}")
         # With this header, a member does not take the proxy's certificate for the client's.
         if not self._credentials.identifies(request.peer):

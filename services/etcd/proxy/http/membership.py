@@ -49,6 +49,7 @@ class MemberUrls:
     cluster: str
     """The cluster ID, or empty if the peer did not send it."""
     clients_by_peer: Mapping[str, Sequence[str]]
+    """For each peer URL, the client URLs of the same member."""
 
     @classmethod
     def parse(cls, members: Iterable[Mapping[str, Any]], cluster: str = "") -> MemberUrls:
@@ -91,11 +92,13 @@ class Membership:
         self._peer_urls = tuple(peer_urls)
         self._file = cluster_file
         self._stored = self._peer_urls if cluster_file.exists() else ()
+        """The peer URLs in the file. If it exists, the caller has read `peer_urls` from it."""
         self._endpoints = endpoints
         self._tls = tls
         self._connections = Connections(lambda: tls, Timeouts(None, None, None))
         self._id_file = cluster_file.with_name("cluster-id")
         self._cluster = ""
+        """The ID of the cluster that the proxy follows, or empty while it is unknown."""
         if self._stored:
             with contextlib.suppress(OSError, ValueError):
                 self._cluster = self._id_file.read_text().strip()
@@ -103,6 +106,7 @@ class Membership:
         self._strays: set[str] = set()
         """The peer URLs whose last response was for another cluster."""
         self._problem = ""
+        """Why the last refresh failed, or empty if it succeeded."""
 
     async def follow(self, interval: float) -> None:
         """Refresh every `interval` seconds, and sooner while something is wrong."""

@@ -142,7 +142,11 @@ class Proxy:
 def _grpc_methods(
     forward: Callable[[bytes | None, StreamCall], Awaitable[None]],
 ) -> Iterator[Method]:
-    """Declare every method of the v3 API. On the wire, one response is a stream of one message."""
+    """Declare every method of the v3 API.
+
+    Unary methods are declared as server streams, because on the wire a single response is the same
+    as a stream of one message.
+    """
     for module in (rpc_pb2, lock_pb2, election_pb2, health_pb2, reflection_pb2):
         for service in module.DESCRIPTOR.services_by_name.values():
             for method in service.methods:

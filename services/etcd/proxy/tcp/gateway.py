@@ -1,4 +1,8 @@
-"""The gateway's listener, and the state of its endpoints."""
+"""The gateway's listener, and the state of its endpoints.
+
+An `End` is one of the two sockets of a relayed connection. It passes itself to its callback once it
+is connected, and copying starts when the client's end is joined with the member's.
+"""
 
 from __future__ import annotations
 

@@ -138,7 +138,7 @@ class _Draft:
         if progress.is_learner:
             return
         self.remove(node)
-        self.progress[node] = progress
+        self.progress[node] = progress  # `remove` may have dropped it, but a learner keeps it.
         if node in self.outgoing:
             self.learners_next.add(node)
         else:

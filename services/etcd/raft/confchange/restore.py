@@ -14,6 +14,7 @@ def restore(changer: Changer, state: ConfState) -> Membership:
 
     Raises ConfChangeError if no sequence of changes can produce `state`.
     """
+    # `outgoing` builds the old set of voters, and `incoming` turns that into the new configuration.
     outgoing = _each(ChangeType.ADD_NODE, state.voters_outgoing)
     incoming = [
         *_each(ChangeType.REMOVE_NODE, state.voters_outgoing),

@@ -82,6 +82,7 @@ class Client:
     def send_events(self, batch: Batch, size: int, watchers: Iterable[Watcher]) -> None:
         """Queue for each watcher the events that it has not seen. `size` is the batch's bytes."""
         self.header = batch.header
+        # Watchers that need the batch from the same revision on share one queue entry.
         by_start: dict[int, list[Watcher]] = {}
         for watcher in watchers:
             if watcher.next_revision <= batch.last:
@@ -111,6 +112,7 @@ class Client:
         """Pass responses to the transport until it is full. Return whether the queue is empty."""
         call = self.call
         while self._queue:
+            # `responses` is an iterator, so an entry that was written in part continues there.
             size, responses = self._queue[0]
             for response in responses:
                 call.write(response)

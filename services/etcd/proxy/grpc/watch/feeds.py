@@ -49,7 +49,7 @@ class Feed:
 
 
 class FeedStream:
-    """A Watch call to a member."""
+    """A Watch call to a member. `on_response` gets a feed, a response and its size in bytes."""
 
     def __init__(
         self,
@@ -66,6 +66,7 @@ class FeedStream:
         self._on_progress = on_progress
         self._on_end = on_end
         self._creating: deque[Feed] = deque()
+        """The feeds whose create requests are unanswered. The member answers them in order."""
         self._by_id: dict[int, Feed] = {}
         self._idle: asyncio.TimerHandle | None = None
         self._stream = connection.open(WATCH, token, self._receive, self.close)
@@ -125,7 +126,7 @@ class FeedStream:
             self._by_id[response.watch_id] = feed
         if feed in self.feeds:
             self._on_response(feed, response, 0)
-        elif not response.canceled:
+        elif not response.canceled:  # The feed was removed while its watcher was being created.
             self._cancel(response.watch_id)
 
     def _cancel(self, watch_id: int) -> None:

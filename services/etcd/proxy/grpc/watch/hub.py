@@ -138,6 +138,7 @@ class Hub:
             self._drop(feed)
 
     def _look_again(self, keys: KeyRange) -> None:
+        """Have the next tick settle a range."""
         self._unsettled.add(keys)
         self._start_timer()
 
@@ -156,6 +157,11 @@ class Hub:
             self._start_timer()
 
     def _settle(self, keys: KeyRange) -> None:
+        """Reconnect a range's feeds, and merge those that have caught up.
+
+        A feed counts as caught up if it has had no response for a whole tick. The range stays
+        unsettled until a single feed remains and has caught up.
+        """
         feeds = self._feeds[keys]
         for feed in feeds:
             if feed.stream is None:
@@ -216,13 +222,18 @@ class Hub:
         feed.next_revision = max(feed.next_revision, header.revision + 1)
         encoded = header_field(header, header.revision)
         for watcher in feed.watchers():
+            # A watcher that is already beyond the notification must not be moved back.
             if watcher.next_revision <= header.revision + 1:
                 watcher.next_revision = header.revision + 1
                 if watcher.progress_notify and not watcher.client.full:
                     watcher.client.send(encoded + watcher.id_field)
 
     def _on_canceled(self, feed: Feed, response: rpc_pb2.WatchResponse) -> None:
-        """End the watchers that the cancellation concerns, and find another feed for the rest."""
+        """End the watchers that the cancellation concerns, and find another feed for the rest.
+
+        A compaction concerns the watchers that still need a compacted revision. Any other
+        cancellation concerns the clients with the token that the feed was created with.
+        """
         assert feed.stream is not None
         token = feed.stream.token
         watchers = list(feed.watchers())

@@ -47,7 +47,10 @@ class WatchService:
         self._namespace = namespace
 
     async def serve(self, call: StreamCall) -> None:
-        """Serve one stream until the call ends."""
+        """Serve one stream until the call ends.
+
+        Permission checks run concurrently, and the pipeline keeps the requests in their order.
+        """
         client = Client(call, self.hub.resume)
         pipeline = Pipeline()
         requests = _Requests(self.hub, client)
@@ -58,6 +61,7 @@ class WatchService:
                 request = rpc_pb2.WatchRequest.FromString(raw)
                 if request.HasField("create_request"):
                     create = request.create_request
+                    # An empty key stands for the smallest possible key.
                     keys = self._namespace.range(create.key or b"\0", create.range_end)
                     check = self._checks.join((client.token, *keys))
                     await pipeline.add(check, partial(requests.create, create, keys, check))
