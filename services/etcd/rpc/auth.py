@@ -29,7 +29,8 @@ class AuthService:
 
         async def propose(request: Message, call: Caller) -> bytes:
             self._base.admit(call)
-            # The entry's message may have fields that clients must not set.
+            # In the log, the message has further fields. A client must not be able to set them by
+            # sending them as unknown fields.
             request.DiscardUnknownFields()
             return await self._base.propose_and_respond(
                 call, field_number, request.SerializeToString()
@@ -54,6 +55,7 @@ class AuthService:
             revision = auth.revision
             if not await asyncio.to_thread(check_password, user.password, request.password):
                 raise EtcdError(ErrorCode.AUTH_FAILED)
+            # The random part of the token is chosen here, so that all members issue the same one.
             inner = internal_pb2.InternalAuthenticateRequest(
                 name=request.name, simple_token=base.machine.tokens.prefix()
             )

@@ -72,7 +72,11 @@ def _applied(base: ServiceBase, call: Call, result: Result) -> None:
 
 
 def has_space(base: ServiceBase, call: Call, size: int) -> bool:
-    """Return whether the caller may add `size` bytes to the store. If not, reject the call."""
+    """Return whether the caller may add `size` bytes to the store. If not, reject the call.
+
+    A write beyond the quota also raises the NOSPACE alarm. A write into the reserve, the part of
+    the quota that `--strict-cert-auth` keeps for root, is only rejected.
+    """
     if base.strict and base.in_reserve(size, call.peer.common_name):
         reject(call, ErrorCode.NO_SPACE)
         return False

@@ -43,7 +43,7 @@ class ElectionService:
             success=(put_op(key, request.value, lease),),
             failure=(range_op(rpc_pb2.RangeRequest(key=key)),),
         )
-        revision = result.header.revision
+        revision = result.header.revision  # The key's create revision is its place in the queue.
         header = result.header
         if not result.succeeded:  # the caller is a candidate already, and keeps its place
             own = result.responses[0].response_range.kvs[0]

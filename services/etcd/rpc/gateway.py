@@ -36,6 +36,7 @@ PREFIXES = ("/v3/", "/v3beta/")
 _JSON: Headers = (("content-type", "application/json"),)
 _RESPONSE_HEADERS: Headers = (*_JSON, ("grpc-metadata-content-type", "application/grpc"))
 _HIGH_WATER = 1 << 20
+"""The limit in bytes on a stream's unsent responses, and on each request that it receives."""
 
 
 def _reject_constant(name: str) -> NoReturn:
@@ -48,6 +49,7 @@ _SPACE = " \t\r\n"
 _METADATA = "grpc-metadata-"
 
 _CONVERTED_AT_ONCE = 128 << 10
+"""The size of the largest response that is converted to JSON without a worker thread."""
 _HTTP_STATUS = {
     Status.CANCELLED: 408,
     Status.INVALID_ARGUMENT: 400,
@@ -145,6 +147,7 @@ class GatewayCall:
         self._more = more
         self._parse = rpc.request.FromString
         self._queue: asyncio.Queue[bytes | GrpcError | None] = asyncio.Queue()
+        """The responses of a stream, followed by its error, or by None if it succeeded."""
         self._drained = asyncio.Event()
         self._done: list[Callable[[], None]] = []
 
@@ -299,6 +302,7 @@ def _metadata(headers: Headers) -> Metadata:
             found.append((name.removeprefix(_METADATA), value))
         elif name == "authorization":
             found.append((name, value))
+    # This entry marks a gateway request, whose client certificate does not identify a user.
     return (*found, ("grpcgateway-accept", "application/json"))
 
 

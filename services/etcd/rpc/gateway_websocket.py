@@ -92,7 +92,10 @@ def _error_response(status: HTTPStatus) -> HttpResponse:
 
 
 class _Connection:
-    """One WebSocket connection: a receiving task, a responding task, and their outgoing frames."""
+    """One WebSocket connection: a receiving task, a responding task, and their outgoing frames.
+
+    The handler sees one POST request, whose body is fed with the client's messages as they arrive.
+    """
 
     def __init__(self, handler: HttpHandler, request: HttpRequest, limit: int) -> None:
         self._handler = handler
@@ -104,6 +107,7 @@ class _Connection:
             "POST", request.target, _with_token(request), self._body, request.peer, request.version
         )
         self._frames: asyncio.Queue[bytes | None] = asyncio.Queue()
+        # The limit is kept apart from the queue, so that the final None can always be added.
         self._queue_slots = asyncio.Semaphore(_MAX_QUEUED_FRAMES)
 
     async def frames(self, incoming: Body) -> AsyncGenerator[bytes]:
@@ -119,7 +123,7 @@ class _Connection:
                 yield data
             for task in tasks:
                 if task.done():
-                    task.result()
+                    task.result()  # Raises the task's exception, if it has one.
 
     async def _send(self, data: bytes) -> None:
         await self._queue_slots.acquire()
@@ -170,6 +174,7 @@ async def _chunks(response: HttpResponse) -> AsyncIterator[bytes]:
 
 
 def _with_token(request: HttpRequest) -> Headers:
+    """Return the headers, with the token of `Bearer, TOKEN` as the authorization if it is given."""
     scheme, comma, token = request.header("sec-websocket-protocol").partition(",")
     if scheme != _BEARER or not comma:
         return request.headers

@@ -98,7 +98,8 @@ def _scalar(text: str, pos: int) -> int:
 
 
 def _string(text: str, pos: int) -> int:
-    while True:
+    """Scan the string whose opening quote is at `pos`. Return the offset after it."""
+    while True:  # `pos` is the last character that has been accepted.
         match = _PLAIN.match(text, pos + 1)
         pos = match.end() if match else pos + 1
         if text[pos] == '"':

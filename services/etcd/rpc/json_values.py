@@ -67,7 +67,7 @@ def _single(field: Field, item: Any, depth: int) -> bytes:
     content = _content(field, item, depth)
     if field.is_varint:
         is_omitted_default = content == b"\0" and not field.oneof
-        if not content or is_omitted_default:
+        if not content or is_omitted_default:  # An unknown enum name has no content.
             return b""
         return field.tag + content
     if content or field.oneof or field.type_name == "message":
@@ -155,13 +155,14 @@ def _bytes(item: Any) -> bytes:
             pass  # It may still be URL-safe base64, or contain line breaks.
     if not _is_base64(item):
         raise ValueError
-    return urlsafe_b64decode(item + "==")
+    return urlsafe_b64decode(item + "==")  # It needs padding, and ignores any excess.
 
 
 def _is_base64(text: str) -> bool:
     """Return whether `text` is standard or URL-safe base64.
 
-    Padding is required if the length is a multiple of 4, and not allowed otherwise.
+    Line breaks are ignored, except that they count in the length that selects the form. If that is
+    a multiple of 4, the text must be fully padded. Otherwise it must have no padding.
     """
     letters = text.replace("\r", "").replace("\n", "")
     match = _BASE64.fullmatch(letters)

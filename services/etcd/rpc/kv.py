@@ -62,6 +62,7 @@ class KvService:
         base.admit(call)
         if not has_space(base, call, KV_OVERHEAD + len(put.raw)):
             return
+        # Only these puts can be invalid, so all others skip the call.
         if put.ignore_value or put.ignore_lease or not put.key:
             check_put(put)
         propose(base, call, RequestField.PUT, put.raw)

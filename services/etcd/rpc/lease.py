@@ -1,4 +1,8 @@
-"""The Lease service: grant, revoke, keep-alive, time to live and listing."""
+"""The Lease service: grant, revoke, keep-alive, time to live and listing.
+
+*Strict rules* are those of `--strict-cert-auth`. Under them, a user may only use its own leases,
+and an open keep-alive stream is checked again when the user's permissions change.
+"""
 
 from __future__ import annotations
 
@@ -110,6 +114,7 @@ class LeaseService:
         base.admit(call)
         auth_revision = await self._check_keys(request, call)
         try:
+            # Under strict rules, the keys also decide who may see the lease.
             view = await base.backend.leases.view(request.ID, request.keys or bool(base.strict))
         except EtcdError as error:
             if error.error_code is not ErrorCode.LEASE_NOT_FOUND:
@@ -121,7 +126,7 @@ class LeaseService:
             name = call.peer.common_name
             require(is_own or base.strict.may_view_lease(name, request.ID, view.keys))
         elif request.keys and base.machine.auth.enabled:
-            self._check_revision(auth_revision)
+            self._check_revision(auth_revision)  # Permissions may have changed during the wait.
         return b"".join(
             (
                 base.header_now(),

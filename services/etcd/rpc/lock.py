@@ -41,6 +41,7 @@ class LockService:
         if holders and holders[0].create_revision != own_revision:
             async with recipes.queued(call, key, own_revision):
                 await recipes.wait_for_turn(call, prefix, own_revision - 1)
+                # The caller's lease may have expired during the wait, and taken the key with it.
                 own_key = await recipes.range(call, rpc_pb2.RangeRequest(key=key))
                 if not own_key.kvs:
                     raise EtcdError(ErrorCode.SESSION_EXPIRED)

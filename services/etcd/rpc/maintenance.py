@@ -91,7 +91,7 @@ class MaintenanceService:
         header = self._base.header_now()
         with self._timed("etcd_mvcc_hash_duration_seconds"):
             store_hash = await run_in_steps(self._base.machine.store.state_hash_steps())
-        return header + varint_field(2, store_hash)
+        return header + varint_field(2, store_hash)  # Field 2 is HashResponse.hash.
 
     async def hash_kv(self, request: rpc_pb2.HashKVRequest, call: Caller) -> bytes:
         """Return a hash of the key-value history. Yields to the event loop while hashing."""
@@ -163,7 +163,7 @@ class MaintenanceService:
         else:
             raise EtcdError(ErrorCode.UNKNOWN_METHOD)
         version = self._base.machine.cluster.version
-        return self._base.header_now() + delimited(2, version.encode())
+        return self._base.header_now() + delimited(2, version.encode())  # DowngradeResponse.version
 
     async def _check_target(self, version: str) -> str:
         target = cluster_version_of(version)

@@ -105,7 +105,7 @@ def _rpc(
     """Build a table entry.
 
     `parse` replaces the default parser, for a handler that does not take the plain protobuf
-    message. `text` is passed to `requests.parser`.
+    message. `text` decodes the string fields that are not valid UTF-8.
     """
     full_name = path[1:].replace("/", ".")  # such as etcdserverpb.KV.Put
     method = Default().FindMethodByName(full_name)

@@ -1,6 +1,9 @@
 """Answers Range calls, and large ones in steps, so that other requests are served in between.
 
 Records never change, so a response shows one revision, whatever is written or compacted meanwhile.
+
+A plain list of a range is both selected and encoded in steps. Any other query is selected at once,
+and only encoded in steps. If too many responses are unfinished, a new one is built at once.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from services.etcd.state.wire import Range, record_fields
 
 STEP_RECORDS: Final = 1000
 MAX_WAITING: Final = 16
-"""Limits the memory of responses that no connection accounts for yet."""
+"""The most unfinished responses. Their memory does not count towards any connection's limit."""
 _KVS_TAG: Final = b"\x12"
 """The protobuf tag of the records in a RangeResponse."""
 
@@ -65,9 +68,10 @@ class RangeResponder:
             call.reply(range_body(result, self._base.machine.store.keyspace.pause, header))
 
     def _listing_steps(self, call: RangeCall, first: RangeResult) -> Iterator[bool]:
-        """Select and encode the rest of a list, step by step, at the revision of the first.
+        """Select and encode the rest of a list, step by step, at the revision of `first`.
 
-        A step ends at a key and has no limit. With a limit, it would count all that is left.
+        Each step reads up to the end of the next batch of keys that the index yields. It does not
+        use a limit, because a query with a limit also counts all the remaining keys.
         """
         store = self._base.machine.store
         query = call.request.query
@@ -82,7 +86,7 @@ class RangeResponder:
             try:
                 records = store.range(query._replace(key=start, end=end, revision=revision)).records
             except CompactedError:
-                # Start again. That succeeds, at a later revision, if the caller named none.
+                # Start again. If the caller named no revision, that succeeds at the current one.
                 guard(self._base, call, self._select_at_once)
                 return
             parts.append(record_fields(_KVS_TAG, records))

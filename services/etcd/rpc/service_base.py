@@ -162,7 +162,10 @@ class ServiceBase:
     def rechecking(
         self, caller: Caller, recheck: Callable[[], None]
     ) -> AbstractContextManager[None]:
-        """Return `StrictAuth.rechecking`. Without `strict`, an open call is not checked again."""
+        """Return a context in which `recheck` runs whenever the caller may have lost rights.
+
+        Without `strict`, an open call is not checked again.
+        """
         if self.strict is None:
             return nullcontext()
         return self.strict.rechecking(caller.peer, recheck)
@@ -254,8 +257,9 @@ class ServiceBase:
     def in_reserve(self, size: int, user: str) -> bool:
         """Return whether a write of `user` would take space that `--strict-cert-auth` keeps.
 
-        The alarm stops all writes of the cluster, so only root may fill the store. Large writes of
-        other users end earlier than small ones, such as the registration of a machine.
+        A full store raises an alarm that stops all writes of the cluster, so only root may fill it.
+        Other users may write up to `_USERS_UNTIL` of the quota. Their large writes are refused from
+        `_LARGE_WRITES_UNTIL` on, to leave room for small ones such as a machine's registration.
         """
         quota = self._settings.quota_bytes
         used = self._store.size

@@ -25,6 +25,7 @@ _FOR_USERS = (
     "/grpc.",
 )
 _AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
+"""Refused even for root, because only certificates identify users, and tokens are not accepted."""
 
 
 def restricted(

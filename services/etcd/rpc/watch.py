@@ -31,6 +31,7 @@ FRAGMENT_OVERHEAD: Final = 512 * 1024
 """A response is fragmented once it exceeds the maximum request size by this many bytes."""
 
 _NO_ID: Final = -1
+"""The watch ID of a rejection, and of a progress response for the whole stream."""
 _MIN_PROGRESS_INTERVAL: Final = 0.1
 
 # The fields of WatchResponse: by number, or for a flag, encoded with the value true.
@@ -106,6 +107,7 @@ class WatchStream:
         self._call = call
         self._watches: dict[int, _Watch] = {}
         self._by_watcher: dict[Watcher, _Watch] = {}
+        """The same watches by the hub's watcher, without those that a compaction has ended."""
         self._next_id = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self._draining = False
@@ -154,10 +156,12 @@ class WatchStream:
             return
         if request.range_end not in (b"", TO_THE_END) and key >= request.range_end:
             self._reject(ErrorCode.EMPTY_WATCHER_RANGE.text)
-        elif request.watch_id in self._watches and request.watch_id:
+        elif request.watch_id in self._watches and request.watch_id:  # 0 asks for a free ID.
             self._reject(ErrorCode.DUPLICATE_WATCH_ID.text)
         elif request.start_revision < 0 and self._base.machine.store.compacted <= 0:
-            self._reject(ErrorCode.COMPACTED.text)  # After a compaction, the hub reports this.
+            # A negative revision counts as compacted. The hub reports that only if the store has
+            # been compacted, and would otherwise send the entire history.
+            self._reject(ErrorCode.COMPACTED.text)
         else:
             self._start(request, key)
 
@@ -266,7 +270,10 @@ class WatchStream:
     # --- progress
 
     def _progress(self, watches: Collection[_Watch]) -> Batch | None:
-        """Return a notification, unless a client that resumed from it would get events again."""
+        """Return a progress notification, or None if a watch is not synced or starts in the future.
+
+        A client resumes after the notified revision, and would get events from before such a start.
+        """
         if any(watch.start > self._base.machine.store.revision + 1 for watch in watches):
             return None
         return self._hub.progress(watch.watcher for watch in watches)

@@ -111,7 +111,7 @@ async def _serve_member(
         for sock in chain.from_iterable(peer_sockets.values()):
             sock.close()
         raise
-    if start_state is None:
+    if start_state is None:  # A signal arrived first.
         return 0
     if config.extra["force_new_cluster"]:
         start_state = force_new_cluster.force_single_member(data, machine, start_state)
@@ -139,6 +139,11 @@ def _warn_if_v2_lacks_compaction(config: Config) -> None:
 async def _run_node(
     config: Config, node: Node, ports: ClientPorts, stopped: asyncio.Future[str]
 ) -> int:
+    """Serve clients once the member has joined, then shut down and return the exit status.
+
+    The member ends on a signal (`stopped`), or by itself (`node.ended`) after a removal or a fatal
+    error. `node.refusal` is the error that forbids it to take part in Raft, and is raised.
+    """
     await ports.open_metrics(node)
     ends: tuple[asyncio.Future[Any], ...] = (stopped, node.ended)
     async with tasks.running(node.joined()) as (joining,):
@@ -146,7 +151,7 @@ async def _run_node(
         if joining.done():
             open_access.report(config, node.machine, os.environ.get("RUNTIME_DIRECTORY", ""))
             await ports.open_clients()
-            if joining.result():
+            if joining.result():  # False if the member failed before it had caught up.
                 _report_ready(node)
             await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
     stop_reason = node.ended.result() if node.ended.done() else None

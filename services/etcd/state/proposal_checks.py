@@ -1,6 +1,7 @@
 """The permission checks that run before a proposal, because older members lack them.
 
-All members must compute the same state, so these checks cannot run when the entry is applied.
+All members must compute the same state. If the checks ran when the entry is applied, a member of an
+older release would accept an entry that the others reject.
 
 - A put in a transaction needs the same permission for its lease as any other put. Otherwise a user
   could attach a key to another user's lease, who could then neither use nor revoke it.
@@ -35,12 +36,12 @@ def check_proposal(
     # A user who may write all keys under "/" may also change their metadata. "0" is the byte
     # after "/".
     reaches_metadata = writable.overlaps(V2_PREFIX, V2_PREFIX_END)
-    protects_metadata = reaches_metadata and not writable.covers(b"/", b"0")
+    must_protect_metadata = reaches_metadata and not writable.covers(b"/", b"0")
     is_txn = field_number == RequestField.TXN
-    if not protects_metadata and not is_txn:
+    if not must_protect_metadata and not is_txn:
         return
     operations = _operations(field_number, payload)
-    if protects_metadata and any(_changes_metadata(machine, op) for op in operations):
+    if must_protect_metadata and any(_changes_metadata(machine, op) for op in operations):
         raise EtcdError(ErrorCode.PERMISSION_DENIED)
     if is_txn:
         for lease in _leases(operations):

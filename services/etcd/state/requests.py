@@ -53,6 +53,7 @@ def parser(
     from_string = kind.FromString
     descriptor = cast(Descriptor, kind.DESCRIPTOR)
     flat = all(field.message_type is None for field in descriptor.fields)
+    # A field with a wrong wire type shows up as an unknown field, so those prompt the second parse.
     needs_reparse = _any_unknown if flat or not deep else _any_unknown_inside
 
     def parse(raw: bytes) -> _M:

@@ -108,7 +108,10 @@ class StateMachine:
         self.auth.on_invalidate = self.tokens.invalidate
         self.auth.on_restricted = self._restricted
         self.restriction_listeners: list[Callable[[Collection[str] | None], None]] = []
-        """The callbacks for `AuthStore.on_restricted`. They outlast the loading of a snapshot."""
+        """Called with the users who may have lost rights, or with None if all may have.
+
+        They are kept here because loading a snapshot replaces `auth`.
+        """
         self.observe: Observer = null_observer
         """The callback that records metrics."""
         self.applied_counts: dict[tuple[int, bool], int] = {}
@@ -254,6 +257,7 @@ class StateMachine:
         if self.auth.enabled:
             check_permission(self.auth, info, request)
         self._reject_if_corrupt()
+        # With an overhead of 1, the growth is positive exactly if the transaction contains a put.
         if self.alarms.growth_error is not None and max_growth(request, overhead=1) > 0:
             raise EtcdError(self.alarms.growth_error)
         plan = Plan(self.store, request)
@@ -281,7 +285,7 @@ class StateMachine:
         ttl = self.store.lessor.grant(request.ID, request.TTL, self._now)
         self.observe("etcd_debugging_lease_granted_total", 1)
         self.observe("etcd_debugging_lease_ttl_total", ttl)
-        return varint_field(2, request.ID) + varint_field(3, ttl)
+        return varint_field(2, request.ID) + varint_field(3, ttl)  # a LeaseGrantResponse
 
     def _lease_revoke(self, info: AuthInfo, payload: bytes) -> bytes:
         lease = rpc_pb2.LeaseRevokeRequest.FromString(payload).ID
@@ -366,7 +370,7 @@ class StateMachine:
     def load_auth(self, state: snapshot_pb2.AuthState) -> None:
         """Replace the users and roles with those of a snapshot."""
         loaded = AuthStore.load(state)
-        # Invalidate the tokens that the entries which the snapshot replaces would have invalidated.
+        # The snapshot skips entries. Invalidate the tokens as applying those entries would have.
         for before in self.auth.users:
             after = loaded.user(before.name)
             if after is None or after.password != before.password or not loaded.enabled:

@@ -42,6 +42,7 @@ class StrictAuth:
         """Return whether the client may do everything."""
         auth = self._machine.auth
         name = peer.common_name
+        # Before authentication is enabled, the name `root` suffices even without such a user.
         if not auth.enabled and (self._deferred or name == ROOT):
             return True
         user = auth.user(name)
@@ -85,6 +86,10 @@ class StrictAuth:
             require(all(self.may_use_lease(info.username, lease) for lease in leases))
 
     def _covers_lease(self, name: str, kind: int, lease: int, keys: Collection[bytes]) -> bool:
+        """Return whether a user has the permission `kind`, READ or WRITE, for all keys of a lease.
+
+        A lease without keys is open to the user unless its ID shows that another user granted it.
+        """
         auth = self._machine.auth
         user = auth.user(name)
         if not auth.enabled:

@@ -140,7 +140,7 @@ def _holds_for(record: bytes | None, comparison: Comparison) -> bool:
 
 
 def _number(record: bytes | None, target: int) -> int:
-    """Return an integer field of a record. An unknown target gives 0, and so does its operand."""
+    """Return the integer field that `target` names, or 0 for a missing key or unknown target."""
     if record is None:
         return 0
     if target == VERSION:

@@ -86,6 +86,7 @@ def read_txn(raw: bytes) -> Txn:
         txn = _txn(_Fields(raw, 0, len(raw)), _USUAL_DEPTH)
     except _UnusualEncoding:
         raw = _parse(raw).SerializeToString()
+        # The runtime has checked the nesting, so pass a depth that cannot be reached.
         txn = _txn(_Fields(raw, 0, len(raw)), max_depth=len(raw))
     txn.raw = raw
     return txn
@@ -245,6 +246,7 @@ def _put(fields: _Fields) -> Put:
             ignore_lease = fields.flag()
         else:
             raise _UnusualEncoding
+    # The put needs no encoding of its own, because the whole transaction goes into the log.
     return Put(b"", key, value, lease, prev_kv, ignore_value, ignore_lease)
 
 

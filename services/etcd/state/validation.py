@@ -31,6 +31,7 @@ def check_txn(request: Txn, max_ops: int) -> None:
     """Check the operation count, each operation, and that no key is written twice."""
     _check_ops(request, max_ops)
     for ops in (request.success, request.failure):
+        # A single plain operation cannot conflict with anything.
         is_one_nested_txn = len(ops) == 1 and isinstance(ops[0], Txn)
         if len(ops) > 1 or is_one_nested_txn:
             _Writes(ops)  # raises if the writes conflict
@@ -43,7 +44,7 @@ def _check_ops(request: Txn, max_ops: int) -> None:
     for comparison in request.comparisons:
         check_key(comparison.key)
     for op in request.operations:
-        _check_op(op, max_ops - used)
+        _check_op(op, max_ops - used)  # A nested transaction gets what is left of the limit.
 
 
 def _check_op(op: Operation, max_ops: int) -> None:
@@ -55,7 +56,7 @@ def _check_op(op: Operation, max_ops: int) -> None:
         check_key(op.key)
     elif isinstance(op, Txn):
         _check_ops(op, max_ops)
-    else:
+    else:  # An operation without a request. The error is upstream's.
         raise EtcdError(ErrorCode.KEY_NOT_FOUND)
 
 

@@ -45,6 +45,7 @@ def varint_field(field_number: int, value: int) -> bytes:
 class Varints:
     """A varint codec for large, mostly sequential integers. It caches all but the low 14 bits.
 
+    The low 14 bits are the first two bytes of a varint, so the bytes after them rarely change.
     It is safe to share between threads.
     """
 
@@ -108,6 +109,7 @@ _id_decoder = Varints()
 
 def entry(request_id: int, info: AuthInfo, field_number: int, payload: bytes) -> bytes:
     """Serialise an InternalRaftRequest, the data of a Raft entry."""
+    # The fields of RequestHeader are ID 1 (tag 0x08), username 2 and auth_revision 3.
     header = b"\x08" + _id_encoder.encode(request_id)
     if info is not ANONYMOUS:
         header += delimited(2, info.username.encode()) if info.username else b""
@@ -137,6 +139,7 @@ def read_entry(data: bytes) -> Entry:
     try:
         if data.startswith(_HEADER_TAG) and data[3] == 8 and data[2] < 128:
             header_end = 3 + data[2]
+            # If the header ends with the high bits of the previous ID, it has only an ID, no user.
             if header_end > 6 and _id_decoder.is_cached(data[6:header_end]):
                 request_id = _id_decoder.decode(data[4:header_end])
                 info = ANONYMOUS

@@ -78,7 +78,7 @@ class BoltWriter:
         This generator yields after every item, so that the caller can interleave other work.
         """
         pages: list[_Child] = []
-        rows: list[tuple[int, bytes, bytes]] = []
+        rows: list[tuple[int, bytes, bytes]] = []  # The flags, key and value of each element.
         size = _HEADER.size
         for key, value in items:
             item_size = _LEAF.size + len(key) + len(value)
@@ -93,7 +93,7 @@ class BoltWriter:
             pages.append(self._leaf(rows))
         if pages:
             self._buckets.append((name, _BUCKET.pack(self._root(pages), 0)))
-        else:
+        else:  # An empty bucket has no page of its own, only an inline leaf without elements.
             inline = _HEADER.pack(0, _LEAF_FLAG, 0, 0)
             self._buckets.append((name, _BUCKET.pack(0, 0) + inline))
 
@@ -102,7 +102,7 @@ class BoltWriter:
         rows = [(_IS_BUCKET, name, value) for name, value in self._buckets]
         root = self._leaf(rows).page
         self._page(_FREELIST_PAGE, _FREELIST_FLAG, 0, b"")
-        for txid in (0, 1):
+        for txid in (0, 1):  # The meta pages are pages 0 and 1, so this is also the page number.
             body = _META.pack(_MAGIC, _VERSION, PAGE, 0, root, 0, _FREELIST_PAGE, self._next, txid)
             self._page(txid, _META_FLAG, 0, body + _CHECKSUM.pack(_fnv1a(body)))
         return self._next * PAGE
@@ -113,6 +113,10 @@ class BoltWriter:
         return pages[0].page
 
     def _branches(self, children: list[_Child]) -> list[_Child]:
+        """Write the next level of the tree, and return its pages.
+
+        A page takes two children even if their keys overflow it, so that each level is smaller.
+        """
         out: list[_Child] = []
         group: list[_Child] = []
         size = _HEADER.size
@@ -225,6 +229,7 @@ class BoltReader:
             raise CorruptError(self._name, at, f"page {page} is neither a branch nor a leaf")
 
     def _leaf(self, body: bytes, at: int) -> list[Item]:
+        """Return the items of the leaf page `body`. `at` is its offset in the file, for errors."""
         _, _, count, _ = _HEADER.unpack_from(body)
         page_size = len(body)
         offsets = range(_HEADER.size, _HEADER.size + count * _LEAF.size, _LEAF.size)

@@ -87,6 +87,7 @@ class DataDir:
 
     def remove_unused_member(self) -> None:
         """Unlock, and remove what `prepare` and `lock` created, unless it holds any data."""
+        # `rmdir` fails on a directory that is not empty, which skips the remaining steps.
         with contextlib.suppress(OSError):
             (self.member / "snap").rmdir()
             (self.member / "lock").unlink()

@@ -33,8 +33,10 @@ _SEGMENT: Final = Struct("<8sQQQQQI")
 HEADER_SIZE: Final = 64
 _RECORD: Final = Struct("<IIIIBBH")
 _CHECKED: Final = Struct("<IIIBI")
+"""What the checksums cover: salt, length, batch, kind, and the record's offset or its CRC."""
 _CRC: Final = Struct("<I")
 _END: Final = 0xA5
+"""The marker after a payload. It is not zero, so its loss shows even if the payload ends in 0."""
 _ZEROS: Final = bytes(64 << 10)
 
 
@@ -238,7 +240,7 @@ def _later_batch(data: bytes, salt: int, at: int) -> int | None:
     Such a record proves that the data at `at` was synced.
     """
     view = memoryview(data)
-    record_start = _CRC.pack(salt)
+    record_start = _CRC.pack(salt)  # Every record begins with the salt.
     offset = data.find(record_start, at + 1)
     while offset >= 0:
         header = _read_header(view, salt, offset)

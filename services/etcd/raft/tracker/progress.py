@@ -131,6 +131,7 @@ class Progress:
 
     def can_bump_commit(self, commit: int) -> bool:
         """Return whether sending `commit` could advance the follower's commit index."""
+        # A follower can commit no further than the last entry that it was sent, `next - 1`.
         return self.sent_commit < commit and self.sent_commit < self.next - 1
 
     def acknowledge(self, index: int) -> bool:

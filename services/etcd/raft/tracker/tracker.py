@@ -29,6 +29,7 @@ class ProgressTracker:
         self.config = TrackerConfig()
         self.progress: dict[int, Progress] = {}
         self._halves: tuple[tuple[Progress, ...], ...] = ()
+        """The progress of the incoming voters and, in a joint configuration, of the outgoing."""
 
     def switch(self, config: TrackerConfig, progress: Mapping[int, Progress]) -> None:
         """Switch to a new configuration."""
