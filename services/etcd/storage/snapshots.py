@@ -130,7 +130,7 @@ class SnapshotStore:
 
 
 def read_chunks(files: Files, name: str) -> Iterator[bytes]:
-    """Yield the chunks of a snapshot file. The last chunk follows the check of the trailer."""
+    """Yield the chunks of a snapshot file. The trailer is verified before the last is yielded."""
     reader = _Reader(files, name)
     try:
         reader.check_header()
@@ -158,6 +158,7 @@ class _Reader:
         if start[: len(_MAGIC)] != _MAGIC:
             raise CorruptError(self._path, 0, "not a snapshot file")
         (length,) = _LENGTH.unpack_from(start, len(_MAGIC))
+        # The length is not verified yet. A corrupt one is capped, and then fails the checksum.
         header = self._take(min(length, _BUFFER))
         if _LENGTH.pack(crc32c(start + header)) != self._take(_LENGTH.size):
             raise CorruptError(self._path, 0, "header checksum mismatch")

@@ -6,6 +6,9 @@ given entry onward. `Wal` appends to the log.
 Appending has two steps, so that one thread can prepare the next batch while another is syncing.
 `Wal.append` encodes the records and returns a `Write`, and `Write.execute` writes and syncs them.
 Writes must be executed in order.
+
+A full segment ends with a SEAL record. The next one begins by repeating the latest snapshot mark
+and hard state, and its header has the *chain*, a checksum over the previous segment's records.
 """
 
 from __future__ import annotations
@@ -39,6 +42,7 @@ latency.
 """
 _STATE: Final = Struct("<QQQ")
 _MARK: Final = Struct("<QQ??HHHH")
+"""Index, term, `resets_log`, `auto_leave`, and the lengths of the four lists of IDs that follow."""
 _FIRST: Final = Struct("<QQI")
 """The start of a block of entries: the first index, the term and the count. See `entries`."""
 _SEAL_SIZE: Final = record_size(0)
@@ -132,6 +136,7 @@ class _ScanState:
             self.state = decode_state(bytes(payload))
         elif kind is RecordType.SNAPSHOT:
             mark = SnapshotMark.decode(bytes(payload))
+            # Skip the copy of a mark with which a later segment begins.
             if not self.marks or self.marks[-1].index != mark.index:
                 self.marks.append(mark)
             self.last_index = mark.index if mark.resets_log else max(self.last_index, mark.index)
@@ -265,6 +270,7 @@ class Wal:
         self._node = node
         self._chain = 0
         self._at = HEADER_SIZE
+        """The offset of the next batch in the last segment."""
         self._segments = [self._segment(sequence=1, index=1, size=segment_size, chain=0)]
         self._next_index = 1
         self._state = HardState()
@@ -292,7 +298,7 @@ class Wal:
             raise StorageFailed(files.path(last.name), error) from error
         if summary.tail.torn_end > summary.tail.end:
             wal._segments[-1].write(wal._at, bytes(summary.tail.torn_end - summary.tail.end))
-        if summary.tail.sealed:
+        if summary.tail.sealed:  # The process stopped before it created the next segment.
             wal._cut(needed=0)
         return wal
 
@@ -324,6 +330,7 @@ class Wal:
             self._state = state
         if not parts:
             return Write((), 0)
+        # Every batch leaves room for the SEAL record that may have to follow it.
         size = sum(record_size(len(payload)) for _, payload in parts) + _SEAL_SIZE
         pieces: list[tuple[_Segment, int, bytes]] = []
         segment_is_empty = self._at == HEADER_SIZE

@@ -41,6 +41,7 @@ def _completion(given: SimpleNamespace) -> None:
     """Print a completion script for bash, fish, powershell or zsh."""
     if given.argument not in completions.SCRIPTS:
         raise FlagError(f"unknown shell {given.argument!r}", "see etcdutl completion --help")
+    # The words that may follow each command or group. The key "" is the top level.
     tree: dict[str, completions.Words] = {}
     for command in COMMANDS:
         tree[command.name] = completions.flag_words((*command.flags, *GLOBAL_FLAGS))

@@ -15,7 +15,10 @@ JSON_TYPE: Final = ("content-type", "application/json")
 _PLAIN: Final = bytes(range(0x20, 0x80)).translate(None, b'"\\<>&')
 """The bytes that stand for themselves in a JSON string."""
 _BLANK_OTHERS: Final = bytes(byte if byte in _PLAIN else 0x20 for byte in range(256))
-"""A table for `bytes.translate` that changes every other byte. Deleting them would be slower."""
+"""A table for `bytes.translate` that turns each byte outside `_PLAIN` into a space.
+
+Data that it leaves unchanged needs no escapes. Deleting those bytes instead would be slower.
+"""
 _RARE: Final = re.compile(r"[\0-\x1f<>&\u2028\u2029\ud800-\udfff]")
 _RARE_ESCAPES: Final = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},

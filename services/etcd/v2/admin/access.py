@@ -113,7 +113,7 @@ class Caller:
             return True
         if recursive:
             return self._covers(kind, *prefix_range(written))
-        return self._covers(kind, written or FIRST_KEY)
+        return self._covers(kind, written or FIRST_KEY)  # A v3 key cannot be empty.
 
     def _covers_children(self, kind: int, path: bytes) -> bool:
         return self._covers(kind, *prefix_range(path.rstrip(b"/") + b"/"))
@@ -126,6 +126,7 @@ class Caller:
         return ROOT in roles or auth.keys(roles, kind).covers(key, range_end)
 
     def _roles(self) -> tuple[str, ...]:
+        """Return the current roles. A user has none once it is deleted or has a new password."""
         auth = self._machine.auth
         if self._user is None:
             return (GUEST,) if self._guest and auth.v2_guests else ()

@@ -97,6 +97,7 @@ class AuthChanges:
                 # As root, because the caller may just have lost that role.
                 await self._propose(caller.proposer(), step.undo)
             except EtcdError as error:
+                # A conflict means that the step was never applied, or has been changed since.
                 if error.error_code not in _CONFLICTS:
                     fields = {"error": error.message, "hint": "check the user or role"}
                     log.error("cannot undo a partial v2 auth change", extra={"fields": fields})

@@ -27,7 +27,10 @@ _MAX_REMEMBERED = 4096
 _MAX_THREADS = 2
 """Wrong passwords must not occupy the threads that snapshots and v3 logins also use."""
 _MAX_WAITING_BYTES = 64 << 20
-"""Requests wait for a thread even after their client has left, so anybody could pile them up."""
+"""The limit on the memory of the requests that wait for a password check.
+
+They wait even after their client has left, so anybody could pile them up.
+"""
 _REQUEST_OVERHEAD = 8 << 10
 _UNREAD_BODY = 512 << 10
 """About as much as the transport buffers of a body that nobody reads."""
@@ -60,7 +63,7 @@ class Authenticator:
         if not header:
             return self._by_certificate(request)
         user, password = self._claim(header)
-        if user is None or self._strict:
+        if user is None or self._strict:  # `--strict-cert-auth` accepts no passwords.
             return self._rejected
         known = self._attempt(user, password) in self._matched
         return Caller(self._machine, user) if known else None
@@ -81,7 +84,7 @@ class Authenticator:
         self._waiting_bytes += size
         try:
             async with self._threads:
-                # Requests with the same password have queued up behind the first one.
+                # An earlier request may have verified the same password during the wait.
                 return self.identify_nowait(request) or await self._verify(request)
         finally:
             self._waiting_bytes -= size

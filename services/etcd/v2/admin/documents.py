@@ -23,6 +23,7 @@ def _reject_constant(name: str) -> NoReturn:
     raise ValueError(name)
 
 
+# Every number becomes a float, so that `_KINDS` needs only one type for numbers.
 _DECODER = json.JSONDecoder(parse_int=float, parse_constant=_reject_constant)
 
 
@@ -40,7 +41,8 @@ def decode(body: bytes, whole: bool = False) -> object:
 
 def _trailing_error(character: str) -> str:
     # Go quotes a character in the same way wherever it is unexpected. So provoke an error for it,
-    # and keep the start of the message. Only "r" may follow the "t" of `true`.
+    # and keep the start of the message. After "t", every character but the "r" of `true` is an
+    # error. That one is an error after "1e".
     before = "1e" if character == "r" else "t"
     invalid_character = syntax_error(before + character).partition(" in ")[0]
     return f"{invalid_character} after top-level value"
@@ -48,6 +50,7 @@ def _trailing_error(character: str) -> str:
 
 def _syntax_error(text: str) -> str:
     # At the end of the input, Go's scanner reads one more space.
+    # If the syntax is valid, Python's decoder has failed because the nesting is too deep for it.
     problem = syntax_error(text + " ") or "exceeded max depth"
     return "unexpected end of JSON input" if problem == "unexpected EOF" else problem
 

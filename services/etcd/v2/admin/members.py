@@ -104,7 +104,7 @@ def parse_member_id(text: str) -> int:
 async def read_peer_urls(request: HttpRequest) -> tuple[str, ...]:
     """Return the sorted URLs of a body `{"peerURLs": [...]}`. Raises Refused."""
     kind, semicolon, _ = request.header("content-type").partition(";")
-    if semicolon:
+    if semicolon:  # As upstream, a type without parameters must match exactly.
         kind = kind.lower().strip()
     if kind != "application/json":
         raise Refused(415, f"Bad Content-Type {kind}, accept application/json")

@@ -28,6 +28,7 @@ def to_range(pattern: bytes) -> KeyRange:
 
 def to_pattern(key: bytes, range_end: bytes) -> bytes:
     """Return the pattern for a range, or `[key, range_end)` if no pattern expresses it."""
+    # The range may be one key, a prefix, or all keys.
     for pattern in (key, key + b"*", b"*"):
         if to_range(pattern) == (key, range_end):
             return pattern

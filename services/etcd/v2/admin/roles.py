@@ -118,6 +118,7 @@ class Roles:
             if (action, keys) in new:
                 raise auth_error(409, f"Granting duplicate {action} permission {_text(keys)}")
             new.add((action, keys))
+        # Revocations are compared as text, so they can also name a range that has no pattern.
         revoked = set(revoke)
         new = {(action, keys) for action, keys in new if (action, _text(keys)) not in revoked}
         if new == old:

@@ -27,7 +27,7 @@ class Users:
         self._changes = changes
 
     def list(self) -> Document:
-        """Return all users with their roles."""
+        """Return all users with their roles. As upstream, an empty list is null."""
         return {"users": [self.get(user.name) for user in self._changes.auth.users] or None}
 
     def get(self, name: str) -> Document:
@@ -52,6 +52,8 @@ class Users:
         hashed = await self._hash(password) if password else ""
         async with self._changes.begin(caller):
             exists = self._changes.auth.user(name) is not None
+            # A body with `roles` always creates a user. One with only a password updates the user
+            # if it exists, and otherwise creates it.
             is_update = bool(grant or revoke) or (exists and not roles)
             if is_update:
                 await self._update(caller, self._find(name), hashed, grant, revoke)
@@ -80,6 +82,7 @@ class Users:
             raise auth_error(400, f"Cannot create user {name} with an empty password")
         if auth.user(name) is not None:
             raise auth_error(409, f"User {name} already exists.")
+        # `find_role` below refuses a role that does not exist, before any step is proposed.
         add = rpc_pb2.AuthUserAddRequest(name=name, hashedPassword=hashed)
         steps = [
             Step(add, rpc_pb2.AuthUserDeleteRequest(name=name)),
@@ -143,6 +146,7 @@ def _password_change(user: User, hashed: str) -> Step:
         raise auth_error(
             400, f"User {user.name} was created without a password and cannot get one."
         )
+    # The store has the bcrypt hash itself, and a request has it in base64.
     previous = base64.b64encode(user.password).decode()
     return Step(
         rpc_pb2.AuthUserChangePasswordRequest(name=user.name, hashedPassword=hashed),

@@ -88,6 +88,7 @@ class Auth:
 
 
 def _target(collection: str, name: str) -> str:
+    """Return the path of a user or a role. `escape_path` adds the slash before the name."""
     return f"/v2/auth/{collection}{wire.escape_path(name).rstrip('/')}"
 
 
