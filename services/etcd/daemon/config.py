@@ -32,6 +32,7 @@ class TlsFiles:
     allowed_hosts: tuple[str, ...] = ()
     """The remote certificate must be valid for one of these hosts. Empty allows any."""
     dial_certificate: str = ""
+    """The certificate for outgoing peer connections, if it is not `certificate`."""
     dial_key: str = ""
 
     @property
@@ -63,6 +64,7 @@ class Config:
     advertise_peer_urls: tuple[str, ...]
     initial_cluster: Mapping[str, tuple[str, ...]]
     token: str
+    """The cluster token or the discovery URL. Member IDs are derived from it."""
     join_existing: bool
     falls_back_to_proxy: bool
     """Whether to run as a proxy if discovery finds the cluster full."""

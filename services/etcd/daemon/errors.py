@@ -14,7 +14,7 @@ class BootstrapError(ServerError):
 
 
 class ClusterFullError(BootstrapError):
-    """Other members have taken all places of the discovery token."""
+    """The discovery token already lists a complete cluster, whose members have `peer_urls`."""
 
     def __init__(self, size: int, peer_urls: tuple[str, ...]) -> None:
         super().__init__(

@@ -1,15 +1,18 @@
-"""When the GNU C library returns free memory to the kernel. Other libraries are left alone."""
+"""Controls when glibc returns free memory to the kernel. With another libc, nothing changes."""
 
 from __future__ import annotations
 
 import ctypes
 from contextlib import suppress
 
+# Parameters of mallopt(3).
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
 
 _KEPT_BYTES = 16 << 20
+"""How much free memory may stay at the top of the heap."""
 _LARGEST_BUFFER_BYTES = 4 << 20
+"""A larger allocation gets a mapping of its own, which goes back to the kernel when it is freed."""
 
 
 def reuse_large_buffers() -> None:

@@ -106,6 +106,7 @@ class HttpApi:
         try:
             size = parse_int(text) if text else _DEFAULT_SIZE
         except GoError as error:
+            # discovery.etcd.io parses the size with Go's Atoi, whose name is in its message.
             return text_response(400, str(error).replace("ParseInt", "Atoi", 1))
         token = await self._registry.create(size)
         log.info("created a token for %d members", size)  # the token itself is a secret

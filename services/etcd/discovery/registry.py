@@ -30,9 +30,14 @@ ENTRY = rf"(?:{V3_DIRECTORY})?{NAME}"
 MAX_SIZE = 255
 MAX_VALUE_BYTES = 2048
 SPARE_ENTRIES = 64
-"""Entries beyond the cluster size. Machines that start together all register before they count."""
+"""How many entries a token may have beyond its cluster size.
+
+Machines that start together may all register before any of them sees that the cluster is full.
+"""
 
 _RECOUNT_INTERVAL = 2.0
+"""The least number of seconds between two listings of all tokens."""
+# The parameters that each kind of request may pass on to the store.
 _READ = ("recursive", "sorted", "wait", "waitIndex", "stream")
 _WRITE = ("value", "ttl", "prevExist", "prevValue", "prevIndex")
 _DELETE = ("prevValue", "prevIndex")
@@ -68,6 +73,7 @@ class Registry:
         self._counted_at = -math.inf
         self._counting = asyncio.Lock()
         self._creating = 0
+        """The number of tokens that are being written, and that a listing may therefore miss."""
         self._writing: Counter[str] = Counter()
         """The number of writes in flight, by token."""
 
@@ -136,6 +142,7 @@ class Registry:
         response = await self._send("PUT", f"{token}/{entry}", parameters)
         if response.status != 201:
             return response
+        # The entry is new, so check that its token still exists.
         size_response = await self._size(token)
         if size_response.status == 404:
             # The token expired meanwhile, and the write has created its directory without a TTL.

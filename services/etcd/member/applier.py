@@ -22,6 +22,8 @@ class MachineApplier:
 
     `on_conf_change(request_id, refusal)` is called after each applied or rejected membership
     change. A batch that takes longer than `slow_threshold` seconds logs a warning.
+
+    Members propose only `ConfChange`. A `ConfChangeV2` just advances the applied index.
     """
 
     def __init__(

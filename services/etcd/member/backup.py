@@ -101,6 +101,7 @@ def write_steps(writer: BoltWriter, machine: StateMachine, conf_state: ConfState
         buckets = _small_buckets(machine, conf_state)
         leases = [(_I64.pack(lease.id), _lease(*lease)) for lease in store.lessor.state()]
         buckets[b"lease"] = sorted(leases)
+        # This key is our addition to upstream's format; see `_read_auth`.
         guests = [(b"v2GuestsAtRevision", _U64.pack(auth.revision))] if auth.v2_guests else []
         buckets[b"auth"] = [
             (b"authEnabled", bytes((auth.enabled,))),
@@ -210,7 +211,8 @@ def _read_auth(reader: BoltReader, machine: StateMachine) -> None:
     state = machine.auth.dump()
     state.enabled = bucket.get(b"authEnabled") == b"\x01"
     state.revision = _read_u64(bucket, b"authRevision") or state.revision
-    # Upstream keeps this unknown key. If it disabled authentication since, the revision differs.
+    # An upstream member that ran on this database has kept our key without knowing it. If it has
+    # disabled authentication meanwhile, the auth revision has changed, and guests stay shut out.
     state.v2_guests = _read_u64(bucket, b"v2GuestsAtRevision") == state.revision
     del state.users[:], state.roles[:]
     for _, raw in reader.items(b"authUsers"):
@@ -234,7 +236,8 @@ def _dump(reader: BoltReader, meta: dict[bytes, bytes], bump: int) -> Iterator[b
     if bump:
         revision += bump
         compacted = revision
-    # The frames are the header, the leases, the rows, and the end.
+    # The frames are the header, the leases, the rows, and the end. The header's two zeros make the
+    # sweep of compacted versions start from the beginning.
     yield dump.frame(b"H", dump.HEADER.pack(dump.FORMAT, revision, compacted, 0, 0))
     leases = (_read_lease(raw) for _, raw in reader.items(b"lease"))
     yield dump.frame(b"L", b"".join(dump.LEASE.pack(*lease) for lease in leases))

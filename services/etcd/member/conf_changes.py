@@ -12,6 +12,7 @@ from services.etcd.raft.confchange import ChangeType, ConfChange
 from services.etcd.state.membership import ClusterState, Member
 
 _HEALTHY_SECONDS = 5.0
+"""A member is *stably connected* once its connection has lasted this long."""
 _LEARNER_READY_FRACTION = 0.9
 """The fraction of the leader's log that a learner needs before it can be promoted."""
 
@@ -115,7 +116,7 @@ class QuorumChecks:
     """The quorum safety checks of --strict-reconfig-check, run before a change is proposed.
 
     `active_since(member)` returns the monotonic time at which the connection to a member was
-    established, or 0 if the member is not connected.
+    established, or 0 if the member is not connected. A member is *started* if it has ever run.
     """
 
     def __init__(
@@ -146,7 +147,7 @@ class QuorumChecks:
             raise EtcdError(ErrorCode.UNHEALTHY)
 
     def _stably_connected(self) -> bool:
-        """Return whether all voters, or a quorum of the larger cluster, are stably connected."""
+        """Return whether all voters are stably connected, or enough for a quorum after the add."""
         connected_by = time.monotonic() - _HEALTHY_SECONDS
         voters = [m.member_id for m in self._voters()]
         stable = sum(

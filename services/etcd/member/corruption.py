@@ -8,7 +8,8 @@
 
 A mismatch on the leader raises the CORRUPT alarm, after which the cluster rejects almost all
 requests. The `compare_*` functions decide which members are corrupt. `CorruptionChecker` collects
-the hashes and raises the alarms.
+the hashes and raises the alarms. Two hashes are comparable only if their stores have the same
+compacted revision.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def compare_periodic(
     if unchanged and before.hash != after.hash:
         return before.member
     for other in others:
+        # The leader had applied all committed writes for `after`, so no sound member can be ahead.
         ahead = other.revision > after.revision or other.compacted > after.compacted
         if ahead or (other.compacted == before.compacted and other.hash != before.hash):
             return other.member

@@ -89,9 +89,10 @@ class Leases:
         The timers of a deposed leader mean nothing. A new leader may have its predecessor's
         revocation of the lease in its log.
 
-        A confirmation is reused for a fraction of the election timeout, by which any later leader
-        extends all leases. Otherwise a stream could renew only one lease per round trip. It is not
-        reused for an unknown lease, because clients abandon one that is reported as not found.
+        A confirmation is reused for a quarter of the election timeout, or else a stream could renew
+        only one lease per round trip. That is safe, because a new leader extends all leases by a
+        whole election timeout. A confirmation is not reused for an unknown lease, because clients
+        abandon a lease that is reported as not found.
         """
         replica = self._replica
         if not replica.leads_now:

@@ -1,4 +1,9 @@
-"""The `Node` class, which connects the components of a member and serves as the API's backend."""
+"""The `Node` class, which connects the components of a member and serves as the API's backend.
+
+Two checks keep a member out of raft. A founding member is *unconfirmed* until its peers have said
+that it never ran before (see `startup.lost_data`). And the *gate* holds each peer's messages back
+until it is clear that the peer has the same history (see `startup.second_founding`).
+"""
 
 from __future__ import annotations
 
@@ -51,6 +56,7 @@ log = logging.getLogger("strake.etcd.server")
 _PERIOD_SECONDS = 0.25
 _POLL_SECONDS = 0.02
 _SLOW_SYNC = 1.0
+"""A sync of the WAL that takes this many seconds is logged, at most once per `_WARN_EVERY`."""
 _WARN_EVERY = 10.0
 _ELECTIONS_BEFORE_CHECK = 5
 """After this many election timeouts without a leader, the peers may have founded a new cluster."""
@@ -285,6 +291,7 @@ class Node:
         """Return whether this member has published its client URLs, and has no leader now."""
         if self.replica.leader:
             return False
+        # The member list is complete only when the log from before this start has been applied.
         before = self._committed_before
         while self.replica.applied < before:
             await asyncio.sleep(_POLL_SECONDS)

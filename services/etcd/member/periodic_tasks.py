@@ -30,11 +30,14 @@ CLUSTER_VERSION = ".".join([*VERSION.split(".")[:2], "0"])
 V2_HISTORY = 1000
 """The revisions that automatic compaction keeps for v2 watchers, however old, as upstream does."""
 _SWEEP = 2000
+"""The number of versions in one step of *sweeping*, which frees the memory of compacted history."""
 _SWEEP_SECONDS = 0.003
 """The length of one slice of sweeping, and of the pause that follows it."""
 _HOUR = 3600.0
 _REVISION_INTERVAL = 300.0
+"""The seconds between two automatic compactions in revision mode."""
 _RETRY = 2.0
+"""The seconds after which a proposal that has had no effect is made again."""
 
 Request = internal_pb2.InternalRaftRequest
 
@@ -67,10 +70,12 @@ class PeriodicTasks:
         self._compaction = compaction
         self._attributes = attributes
         self._history = history
+        """The number of revisions that compaction keeps for v2 watchers."""
         self._proposed: dict[str, float] = {}
         self._compactor = Compactor(compaction)
         self._v2_expiry = Expiry(machine.store.keyspace)
         self._compaction_began = 0.0
+        """When the running sweep began, or 0 if none is running."""
         self.compacted_at = 0.0
         """The Unix time at which the last compaction finished, or 0."""
 
@@ -82,6 +87,7 @@ class PeriodicTasks:
         elif not self._replica.is_leader and lessor.primary:
             lessor.demote()
         if self._replica.leader and not self.published:
+            # Try right after the next entry is applied, instead of waiting for a tick.
             self._replica.wait_applied(self._replica.applied + 1, lambda _: self._publish())
 
     def tick(self) -> None:
@@ -155,7 +161,7 @@ class PeriodicTasks:
             request_id = self._next_id()
             data = entry(request_id, info, RequestField.TXN, txn.encode())
             propose(data, request_id, _ignore)
-        if self._machine.term == replica.term:
+        if self._machine.term == replica.term:  # An entry of the current term has been applied.
             self._v2_expiry.has_caught_up = True
 
     async def forget_checkpoint(self, lease: int) -> None:
@@ -172,7 +178,8 @@ class PeriodicTasks:
         self._decide(Request(lease_checkpoint=request), done)
 
     def _publish(self) -> None:
-        # Peers take published URLs as proof that this member has stored an entry.
+        # Peers take published URLs as proof that this member has stored an entry. So it waits until
+        # it has applied one of the current term.
         if self._machine.term != self._replica.node.hard_state.term:
             return
         member = self._replica.member
@@ -257,7 +264,11 @@ class Compactor:
         return 0 if is_first_call else max(0, revision - self._settings.revisions)
 
     def _by_time(self, now: float, revision: int) -> int:
-        """Sample the revision ten times per interval; return the newest sample past retention."""
+        """Return the newest recorded revision that is older than the retention, or 0.
+
+        A compaction is due once per interval, which is the retention, but at most an hour. The
+        current revision is recorded ten times per interval.
+        """
         retention = self._settings.seconds
         interval = min(retention, _HOUR)
         if not self._samples or now - self._samples[-1][0] >= interval / 10:

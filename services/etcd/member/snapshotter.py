@@ -3,6 +3,8 @@
 A snapshot writes the entire store. It is therefore due only when the WAL since the last snapshot
 has reached a fraction of the store's size, and also has `--snapshot-count` entries or is large in
 bytes. This bounds both the replay time of a restart and the write amplification.
+
+A snapshot's *mark* is its index, term and membership. It is written to the WAL after the file.
 """
 
 from __future__ import annotations
@@ -59,9 +61,11 @@ class Snapshotter:
         self._count = count
         self._max_snapshots = max(1, max_snapshots)
         self._catch_up = catch_up
+        """The number of entries to keep in memory for slow followers, or 0 for the default."""
         file = replica.storage.file
         self._last_index = file.index if file is not None else 0
         self._last_bytes = 0
+        """The WAL's `bytes_written` at the last snapshot, or at the last attempt that failed."""
         self._task: asyncio.Task[None] | None = None
         self._restoring: asyncio.Task[None] | None = None
         self._restored = 0
@@ -197,6 +201,7 @@ class Snapshotter:
         """Compact the in-memory log, dropping entries that followers are unlikely to need."""
         replica = self._replica
         storage = replica.storage
+        # At least `min_entries` stay, and it is not worth dropping fewer than that at a time.
         min_entries = self._catch_up or KEEP_ENTRIES
         if storage.last_index() - storage.first_index() < 2 * min_entries:
             return
@@ -219,7 +224,7 @@ class Snapshotter:
         """Return the highest index to which the in-memory log may be compacted.
 
         A follower that is receiving a snapshot needs the entries after that snapshot. Nothing is
-        compacted while a new snapshot is being saved.
+        compacted while a new snapshot is being saved, unless it is the member's first.
         """
         replica = self._replica
         if self._task is not None and replica.storage.file is not None:

@@ -70,11 +70,12 @@ class KvHasher:
         self._compacted = compacted
         has_keys = View(keyspace, b"", TO_THE_END, revision, keyspace.revision).count() > 0
         if not has_keys and is_compaction:
-            # Tombstones at the compacted revision survive the compaction.
+            # A tombstone at `revision` survives this compaction, so it counts like a live key.
             newest = keyspace.log.read((revision, 0), revision)
             has_keys = newest is not None and any(isinstance(r, Tombstone) for r in newest.records)
         # If no key is live, upstream etcd hashes all rows that remain after compaction.
         self._live_at = revision if has_keys else compacted
+        """A row at or before `compacted` is hashed only if it is live at this revision."""
         self._crc = crc32c(b"key")
         self._position: Position = (0, 0)
 

@@ -36,7 +36,7 @@ class KeyIndex:
     def __init__(self, entries: dict[bytes, Entry] | None = None) -> None:
         self.entries = entries or {}
         keys = sorted(self.entries)
-        step = BLOCK_KEYS * 3 // 4
+        step = BLOCK_KEYS * 3 // 4  # This leaves room for new keys.
         self._blocks = [keys[at : at + step] for at in range(0, len(keys), step)] or [[]]
         # A lower bound for each block's keys. The first bound is less than every key.
         self._lower_bounds = [b"", *(block[0] for block in self._blocks[1:])]
@@ -80,7 +80,10 @@ class KeyIndex:
                 yield part
 
     def first(self, key: bytes, end: bytes) -> bytes | None:
-        """Return the first key in the range [key, end) that is not deleted, or None."""
+        """Return the first key in the range [key, end) that is not deleted, or None.
+
+        Unlike in `scan`, `end` is always a plain upper bound.
+        """
         if self._unsorted:
             self._merge_unsorted()
         first_block, first_offset = self._locate(key)

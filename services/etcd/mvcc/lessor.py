@@ -202,6 +202,8 @@ class Lessor:
         for lease in self._leases.values():
             lease.expiry = now + extend + lease.effective_ttl()
         ordered = sorted(self._leases.values(), key=lambda lease: (lease.expiry, lease.id))
+        # Keeping leases that are `rate` places apart at least one second apart lets at most `rate`
+        # of them expire per second.
         rate = REVOKE_RATE * 3 // 4
         for early, late in zip(ordered, ordered[rate:], strict=False):
             late.expiry = max(late.expiry, early.expiry + 1.0)
@@ -242,7 +244,7 @@ class Lessor:
         """
         found: list[int] = []
         while len(found) < limit and (lease := self._pop_due(self._expiries, now)):
-            if lease.expiry > now:
+            if lease.expiry > now:  # It was renewed, which does not move its timer.
                 self._add_timer(self._expiries, lease.expiry, lease)
             else:
                 found.append(lease.id)

@@ -122,6 +122,7 @@ async def restore(ctx: CommandContext) -> None:
         invocation.get_string("initial-cluster-token"),
         tuple(invocation.get_string("initial-advertise-peer-urls").split(",")),
     )
+    # If the data directory exists, `restore_to` checks that it is empty before it opens the file.
     if not target.data_dir.exists():
         _must_exist(path, "open")
     try:

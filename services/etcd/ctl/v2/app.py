@@ -18,8 +18,8 @@ def main(argv: Sequence[str], env: Mapping[str, str] = os.environ) -> int:
         return _run(argv, env)
     except StrakeError as error:
         if isinstance(error, UsageError):
-            stop = "." if error.path[-1].subcommands else ":"
-            print_out(f"Incorrect Usage{stop} {error.message}\n\n{_help(error.path)}")
+            punctuation = "." if error.path[-1].subcommands else ":"
+            print_out(f"Incorrect Usage{punctuation} {error.message}\n\n{_help(error.path)}")
         print_err(error.message)
         if error.hint:
             print_err(f"hint: {error.hint}")
@@ -31,7 +31,7 @@ def _run(argv: Sequence[str], env: Mapping[str, str]) -> int:
     if isinstance(invocation, HelpRequest):
         print_out(_help(invocation.path))
         return ExitCode.OK
-    if invocation.command is ROOT:
+    if invocation.command is ROOT:  # This is the result for --version.
         from services.etcd.ctl.v2.help import version
 
         print_out(version())

@@ -92,7 +92,7 @@ def _print_curl_command(url: str, request: Request) -> None:
 
 
 def _setting(invocation: Invocation, name: str) -> str:
-    """Return a string flag, or else its environment variable."""
+    """Return a string flag, or else its variable, or else the variable of v3's equivalent flag."""
     variable = f"ETCDCTL_{name.upper().replace('-', '_')}"
     return (
         invocation.get_string(name)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection
 from statistics import median_low
 
 TOLERANCE_NS = 1_000_000_000
+"""Clocks that differ by no more than this count as agreeing."""
 
 
 class ClusterClock:
@@ -24,6 +25,7 @@ class ClusterClock:
         self.wall = wall
         self._monotonic = monotonic
         self._offsets: dict[int, int] = {}
+        """Each peer's wall clock minus the local monotonic clock."""
         self._majority = 1
 
     def set_peers(self, peers: Collection[int]) -> None:

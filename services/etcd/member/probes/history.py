@@ -2,9 +2,9 @@
 
 Members that are founded, or restored from one snapshot, must compute the same cluster ID without
 talking to each other. Doing the same again therefore repeats the ID, and raft would take the two
-logs for one. The history ID is a hash of the first committed entry that publishes a member. That
-entry has a timestamp, so it differs each time. A member that never sees it takes a peer's ID.
-`--force-new-cluster` counts as a founding.
+logs for one. The history ID is a hash of the first committed entry that publishes a member's
+client URLs. That entry has a timestamp, so it differs each time. A member that never sees it takes
+a peer's ID. `--force-new-cluster` counts as a founding.
 """
 
 from __future__ import annotations
@@ -38,9 +38,11 @@ class History:
         self._founded_at = machine.index if is_founding else 0
         """The index of the founding snapshot, or 0 if the log does not start there."""
         self._scanned = self._founded_at
+        """The index up to which the log has been searched for the publishing entry."""
         founders = [member.member_id for member in machine.cluster.members]
         self._founds_alone = is_founding and founders == [identity.member]
         self._foreign: set[str] = set()
+        """History IDs that have proved to be of other clusters while the own ID is unknown."""
 
     def current_id(self) -> str:
         """Return the ID, or "" while it is unknown."""
@@ -82,6 +84,7 @@ class History:
             self._store(history)
 
     def _can_scan(self) -> bool:
+        """Return whether the log has every entry since the founding that is yet to be searched."""
         return self._founded_at > 0 and self._replica.storage.first_index() <= self._scanned + 1
 
     def _store(self, history: str) -> None:

@@ -38,6 +38,7 @@ log = logging.getLogger("strake.etcd.peers")
 _INTERVAL = 5.0
 _WARN_EVERY = 60.0
 _MAX_CLOCK_ROUND_TRIP = 0.5
+"""A response that takes more seconds than this is too imprecise for comparing clocks."""
 _OTHER_CLUSTER_HINT = (
     "one of the two has data from before a restore, or was set up with other flags; restore all "
     "members from the same snapshot file with the same release of etcdutl, or remove the "
@@ -88,7 +89,9 @@ class Prober:
         self.foreign: set[int] = set()
         """The peers with another history. Their raft messages must be dropped."""
         self._process = secrets.token_hex(8)
+        """Lets this process recognize its own response when it probes its own URLs."""
         self._learned_index = 0
+        """The applied index of the peer from whose member list `_learned_urls` comes."""
         self._learned_urls: dict[int, tuple[str, ...]] = {}
         self._probes: dict[int, asyncio.Task[None]] = {}
         self._probed_at: dict[int, float] = {}
@@ -116,6 +119,7 @@ class Prober:
         for member in due:
             probed_at = self._probed_at.get(member, -math.inf)
             is_idle = member not in self._probes or self._probes[member].done()
+            # A peer that has connected since its last probe is probed again at once.
             if is_idle and (
                 now - probed_at > _INTERVAL or self._hub.active_since(member) > probed_at
             ):
@@ -148,7 +152,8 @@ class Prober:
         return response
 
     def _describe(self) -> Payload:
-        # Before the first election, a member has cast no vote and holds no entry to lose.
+        # `heard` tells `lost_data` which members have taken part in raft. It is empty before the
+        # first election, because until then no member has a vote or an entry to lose.
         heard = self._hub.received_bytes if self._replica.term > 1 else {}
         return {
             "cluster": self._cluster,
@@ -185,6 +190,7 @@ class Prober:
                 self._warn("member %x belongs to another cluster", member, _OTHER_CLUSTER_HINT)
 
     def _learn(self, peer: int, description: Payload) -> None:
+        """Take a peer's history ID and newer member list from the result of its `_describe`."""
         if description.get("cluster") != self._cluster:
             return
         if self._history.differs(description):
@@ -196,7 +202,9 @@ class Prober:
         if self._replica.leader and description.get("leadership") == self._leadership():
             self._history.adopt(history)
         if peer not in self.peer_urls() and self._history.current_id() and not history:
-            return  # A stranger must prove that it is not from before a recovery.
+            # An unknown peer without a history ID may be from before a recovery, so its member list
+            # is not trusted.
+            return
         index = description.get("index", 0)
         if index > max(self._learned_index, self._machine.index):
             before = self.peer_urls()
@@ -217,6 +225,10 @@ class Prober:
                     self._hooks.refuse(CloneError(own, url))
 
     async def _is_original(self, url: str) -> bool:
+        """Return whether another process serves this member's ID at `url`.
+
+        If a different member is there, it rejects the handshake, and `dial` raises.
+        """
         response = await call_url(url, {"ask": "members"}, self._context)
         if response.get("process") == self._process:
             return False

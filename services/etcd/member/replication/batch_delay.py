@@ -12,6 +12,7 @@ from typing import Final
 
 _MAX_SECONDS: Final = 0.001
 _MAX_BATCH: Final = 24
+"""After a larger batch than this, the next one does not wait."""
 _MAX_SKIPS: Final = 1024
 
 
@@ -20,6 +21,7 @@ class BatchDelay:
 
     def __init__(self) -> None:
         self._expected = 0
+        """The size of the batch that was answered last, which the next one waits to reach."""
         self._deadline = 0.0
         self._waiting = False
         self._skips = 0
@@ -41,6 +43,7 @@ class BatchDelay:
             self._waiting = True
             return True
         if self._waiting:
+            # After each wait in vain, the next 1, 3, 7, … batches do not wait.
             self._backoff = min(2 * self._backoff + 1, _MAX_SKIPS) if incomplete else 0
             self._skips = self._backoff
         self._expected = 0

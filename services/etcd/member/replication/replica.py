@@ -4,6 +4,9 @@ All input of one event loop iteration (proposals, messages and completed writes)
 raft. One call of `Replica.pump` then processes raft's Ready: it sends messages to peers, passes new
 entries to the sync thread as one batch, applies committed entries, and completes waiting requests.
 
+Raft asks for local work with messages to two pseudo-members: `APPEND_THREAD` writes to the WAL, and
+`APPLY_THREAD` applies entries. Each such message carries the `responses` to deliver afterwards.
+
 A disk failure freezes the member. It stops participating in raft, because it can no longer persist
 votes or entries, but it keeps serving serializable reads.
 """
@@ -60,6 +63,7 @@ _APPLY_BYTES: Final = 256 << 10
 """The bytes of committed entries to apply before returning to the event loop for I/O."""
 _UNCOMMITTED_BYTES: Final = 1 << 30
 _RETRY_READ: Final = 0.5
+"""The seconds after which an unanswered ReadIndex request is sent again."""
 _MAX_HELD: Final = 1024
 _NO_CHANGE: Final = ConfChange(ChangeType.ADD_NODE, NONE)
 """What raft gets in place of a membership change that the state machine has rejected."""
@@ -126,6 +130,7 @@ class Replica:
         self._reads = Reads(run_id)
         self._waits = AppliedWaits()
         self._failover_window = (0.0, 0.0)
+        """The time span before this member's last election, in which proposals may be lost."""
         self._pipeline = Pipeline(IN_FLIGHT)
         self._batch_delay = BatchDelay()
         self._scheduled = False
@@ -337,7 +342,7 @@ class Replica:
             is_handled = True
             self._fatal(InvariantError(error.message, error.hint))
         finally:
-            if not is_handled:
+            if not is_handled:  # Any other exception propagates, and the event loop logs it.
                 self._fatal(InvariantError("internal server error, see the traceback above"))
 
     def _process_ready(self) -> None:
@@ -428,6 +433,7 @@ class Replica:
         if ready.hard_state is not None:
             self.term = ready.hard_state.term
             self.committed = ready.hard_state.commit
+            # A commit may have made room in the pipeline for the proposals that `_feed` held back.
             if self.proposals.queued and not self._scheduled:
                 self.schedule()
         if ready.entries and self.is_leader:
@@ -512,7 +518,7 @@ class Replica:
         for result in self._applier.apply(entries):
             proposals.resolve(result)
         answered = pending - len(proposals)
-        if answered > 1:
+        if answered > 1:  # A single client has nobody to share a sync with.
             self._batch_delay.answered(answered, time.monotonic(), self.wal_writer.best_latency)
 
     def _apply_change(self, entry: Entry) -> None:

@@ -3,6 +3,9 @@
 While the sync thread writes one batch, a second batch may wait in its queue. Later requests are
 collected into a third. A change of only the commit index needs no sync, and is written with the
 next batch.
+
+The *hard state* is the term, the vote and the commit index. A *mark* is the WAL's record of a
+snapshot.
 """
 
 from __future__ import annotations
@@ -106,6 +109,7 @@ class WalWriter:
         self._marks: deque[tuple[SnapshotMark, Callable[[], None]]] = deque()
         self._state, _ = storage.initial_state()
         self._unwritten: HardState | None = None
+        """The newest hard state, if it has yet to go into a write."""
         self._paused = False
         self._sync_due = False
         self.best_latency = _INLINE_MAX_SECONDS
@@ -132,6 +136,7 @@ class WalWriter:
     def enqueue(self, message: Message) -> None:
         """Queue a STORAGE_APPEND message, unless it only updates the commit index."""
         voted = (message.term, message.vote) != (self._state.term, self._state.vote)
+        # A commit index must not overtake the messages that are already queued.
         if message.entries or message.responses or message.snapshot or voted or self._queue:
             self._queue.append(message)
         else:
@@ -232,7 +237,7 @@ class WalWriter:
 
     def _record_state(self, message: Message) -> bool:
         """Record the hard state for the next write. Return whether the term or vote changed."""
-        if not message.term:
+        if not message.term:  # The message carries no hard state.
             return False
         state = HardState(message.term, message.vote, message.commit)
         voted = (state.term, state.vote) != (self._state.term, self._state.vote)
@@ -265,6 +270,7 @@ class WalWriter:
 
     def _complete(self, batch: _Batch) -> None:
         for message in batch.messages:
+            # The entries that come with a snapshot are appended after it has been loaded.
             if not message.snapshot:
                 self.storage.append(message.entries)
             self._on_durable(message)

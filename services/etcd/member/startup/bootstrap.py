@@ -4,7 +4,8 @@ Each initial member of a new cluster writes an identical first snapshot, which c
 from the flags, and starts its log after that snapshot. A joining member starts with an empty log
 and receives a snapshot from the leader. `lost_data` refuses either if it has run before.
 
-An initial member is *unconfirmed* until it has passed `lost_data.confirm`.
+An initial member is *unconfirmed* until it has passed `lost_data.confirm`. A file in the data
+directory marks it as such.
 """
 
 from __future__ import annotations
@@ -83,12 +84,13 @@ async def prepare(
     data.snap().remove_temp_files()
     unconfirmed = _is_unconfirmed(data)
     if unconfirmed and config.join_existing:
+        # The member never took part in raft, so it can give up its founding and join instead.
         data.discard_unconfirmed()
     if data.exists:
         start_state = resume(data, machine)
         start_state.unconfirmed = unconfirmed
         if not unconfirmed:
-            data.confirm()
+            data.confirm()  # Remove any mark that an older release has left.
         if not machine.cluster.members:
             # The member joined, but stopped before it received the membership from the leader.
             responses = await _fetch_from_peers(find_members(config), fetch_members)
@@ -184,6 +186,7 @@ async def _check_used_token(config: Config, own_id: int, fetch_members: FetchMem
         url for url, response in responses.items() if int(response["cluster"], 16) == cluster
     }
     others = [m for m in members if m.member_id != own_id]
+    # Every other member must have responded on one of its URLs, as a member of this cluster.
     if not others or any(witnesses.isdisjoint(m.peer_urls) for m in others):
         evidence = "it is registered under the discovery token, whose cluster is complete"
         raise lost_data.LostDataError(own_id, evidence)
@@ -252,7 +255,7 @@ async def _join(
     members = _add_members(response, machine)
     own = find_joining(config.name, config.initial_cluster, members)
     lost_data.check(own.member_id, cluster=0, responses=responses)
-    data.confirm()
+    data.confirm()  # Remove any mark from an earlier attempt to found a cluster.
     history = response.get("history", "")
     identity = Identity(int(response["cluster"], 16), own.member_id, config.name, history)
     wal = Wal(data.wal(), identity.cluster, identity.member)

@@ -3,6 +3,9 @@
 A token holds the cluster size and one entry per member, with the value `NAME=PEER-URL,…` under the
 member's ID. The first members to register, up to the cluster size, form the cluster. The keys are
 reached through the v2 API (`client.discovery`) or the v3 API (`discovery_v3`).
+
+A *misfit* is an entry whose ID differs from the one that this member computes for it, because the
+two members spell the discovery URL differently.
 """
 
 from __future__ import annotations
@@ -108,7 +111,7 @@ async def _wait_for_members(
                 # Validate before registering: a bad entry would break the token for all members.
                 members = _initial_members(entries, size, own_entry)
                 misfits = _tolerable_misfits(entries, size, config.token) if own_entry else []
-                if len(entries) < size:
+                if len(entries) < size:  # The cluster has never been complete, so it has not run.
                     never_ran()
                 for member in own_entry.keys() - entries.keys():
                     await service.register(member, own_entry[member])
@@ -170,7 +173,10 @@ def _initial_members(
 
 
 def _tolerable_misfits(entries: Mapping[str, str], size: int, token: str) -> list[str]:
-    """Return the `_misfits`. Raises BootstrapError if the first entry is one of them."""
+    """Return the `_misfits`. Raises BootstrapError if the first entry is one of them.
+
+    The first member to register decides the spelling, so this member is then the one that is wrong.
+    """
     misfits = _misfits(entries, size, token)
     first_entry_misfits = bool(misfits) and misfits[0] == next(iter(entries))
     if first_entry_misfits:

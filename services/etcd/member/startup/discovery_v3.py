@@ -74,6 +74,7 @@ def client_config(flags: Mapping[str, Any]) -> ClientConfig:
         credentials=Credentials(user, password) if user else None,
         timeout=(flags["discovery_dial_timeout"] + flags["discovery_request_timeout"]) or None,
         dial_timeout=flags["discovery_dial_timeout"] or ClientConfig().dial_timeout,
+        # The client cannot turn pings off, so 0 makes them rare instead.
         keepalive_time=flags["discovery_keepalive_time"] or 7200.0,
         keepalive_timeout=flags["discovery_keepalive_timeout"] or ClientConfig().keepalive_timeout,
     )

@@ -6,8 +6,9 @@ member that returns can tell: it has published its client URLs, which is a commi
 a peer with a quorum does not know them.
 
 Each new connection of a peer is checked, and all are checked again after a long time without a
-leader. The same request compares the history IDs, so no message reaches raft before that. The
-messages of a peer that cannot be asked are dropped: it would get no response to them either.
+leader. The request of the check also compares the history IDs (see `probes.history`), so no
+message reaches raft before they have been compared. The messages of a peer that cannot be asked
+are dropped, because this member could not answer them either.
 """
 
 from __future__ import annotations
@@ -68,7 +69,9 @@ class Gate:
         self._timeout = timeout
         self._valid_for = valid_for
         self._held: dict[int, list[Message]] = {}
+        """The messages of each peer whose check is running."""
         self._passed: dict[int, float] = {}
+        """When each peer passed its check."""
         self._connections: dict[int, int] = {}
         self._unreachable = unreachable
         self._tasks = tasks.Owner()

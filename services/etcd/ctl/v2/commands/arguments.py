@@ -39,6 +39,7 @@ def warn_of_ignored_flags(invocation: Invocation, used: int) -> None:
     Upstream ignores all further arguments, and scripts rely on that when they do not quote a value.
     """
     for word in invocation.args[used : invocation.dash]:
+        # Only a word such as --ttl or -p looks like a flag. A negative number does not.
         if word.startswith("-") and word.lstrip("-")[:1].islower():
             name = word.partition("=")[0]
             print_err(f"warning: ignoring {name}, which is not a flag of {invocation.command.name}")

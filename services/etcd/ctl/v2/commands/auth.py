@@ -27,6 +27,10 @@ def enable(invocation: Invocation) -> None:
 
 
 def _guest_gets_all_keys(auth: Auth) -> bool:
+    """Return whether the role guest will be able to read all keys.
+
+    If the role is missing, enabling authentication creates it with access to all keys.
+    """
     try:
         return "guest" not in auth.roles() or "/*" in auth.permissions_of("guest").read
     except ClientError:

@@ -70,8 +70,8 @@ def key_and_command(invocation: Invocation) -> tuple[str, Sequence[str]]:
     """Split the arguments of `exec-watch`.
 
     The documented form is `KEY -- COMMAND`. Upstream also takes `-- KEY -- COMMAND`, and without a
-    separator it expects the key last. So does this, except when the second word is a program and
-    the first is not: then the key comes first.
+    separator it expects `COMMAND KEY`. This function does the same, but reads a line without a
+    separator as `KEY COMMAND` if its second word is a program and its first is not.
     """
     args = list(invocation.args)
     separated = bool(invocation.dash)  # `dash` is 0 if the first `--` comes before the key.
