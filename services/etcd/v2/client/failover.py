@@ -94,6 +94,7 @@ class FailoverClient:
     def _failing_over(
         self, request: Request, once: bool, deadline: float | None
     ) -> tuple[Response, Body]:
+        """Try each endpoint once, from the pinned one on. Only a watch has no `deadline`."""
         failures = []
         for _ in self.endpoints:
             try:
@@ -158,7 +159,7 @@ def _server_error(endpoint: str, response: Response) -> TransportError:
 
 
 def _cause(response: Response) -> str:
-    """Return the cause that a server error names, unless it is the lack of a leader."""
+    """Return the cause that a server error names, or "" for a timeout or a missing leader."""
     try:
         document = wire.decode(response)
         cause = wire.field(document, "cause", "") or wire.field(document, "message", "")

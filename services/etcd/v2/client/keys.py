@@ -114,7 +114,7 @@ class Keys:
 
         The watch resumes where it was when its member fails. If the history from there is gone, it
         raises KeysError. With `on_gap`, it calls that instead, yields a `set` for each key that has
-        changed since, and goes on.
+        changed since, and goes on. An `after_index` that is too old from the start always raises.
         """
         position = _Position(after_index + 1 if after_index else 0)
         started = False
@@ -133,7 +133,8 @@ class Keys:
             except KeysError as error:
                 if error.code != _HISTORY_CLEARED or not started:
                     raise
-                if position.seen:  # events of that index have arrived, so try the next index
+                # The cleared index may be just the one whose events have already arrived.
+                if position.seen:
                     position = _Position(position.index + 1)
                     continue
                 if on_gap is None:
@@ -177,7 +178,11 @@ class _Position:
         self.seen: set[str] = set()
 
     def follow(self, response: Response, body: Iterable[bytes]) -> Iterator[Result]:
-        """Yield the new events of a response with status 200."""
+        """Yield the new events of a response with status 200.
+
+        Strake's etcd answers `allEvents=true` with `X-Etcd-Stream: complete`, which promises that
+        the stream skips nothing. Without that header, stop after the first events.
+        """
         etcd_index = response.headers.get("x-etcd-index", "")
         if not self.index and etcd_index.isdecimal():
             self.index = int(etcd_index) + 1

@@ -68,7 +68,7 @@ class Members:
 
 
 def _with_peer_urls(method: str, target: str, urls: Sequence[str]) -> Request:
-    from services.etcd.urls import parse_urls  # imports dataclasses
+    from services.etcd.urls import parse_urls  # slow to import, because it uses dataclasses
 
     try:
         return wire.json_request(method, target, {"peerURLs": parse_urls(urls)})

@@ -100,6 +100,7 @@ class Transport:
         header_deadline: float | None,
         deadline: float | None,
     ) -> Body:
+        """Connect and send. Yield b"" once `parser` has the headers, and then the body's parts."""
         parts = _split(url)
         proxy = self._proxy_for(parts)
         headers = {"Host": sockets.authority(parts), "User-Agent": "etcdctl"}
@@ -111,6 +112,7 @@ class Transport:
         if proxy and parts.scheme == "http":
             target = f"http://{sockets.authority(parts)}{target}"
             headers |= _proxy_headers(proxy)
+        # An empty body gives a PUT the header `Content-Length: 0`.
         body = b"" if request.body is None and request.method == "PUT" else request.body
         with self._connect(parts, proxy, header_deadline) as sock:
             route = sockets.route_of(sock)

@@ -37,8 +37,13 @@ def escape_path(path: str) -> str:
 
 
 def encode_json(value: object) -> str:
-    """Encode a value as Go's `encoding/json` does in etcd 3.4."""
+    """Encode a value as Go's `encoding/json` does in etcd 3.4.
+
+    Unlike Python, it escapes the characters that are unsafe in HTML, and has no short escapes for
+    backspace and form feed.
+    """
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":")).translate(_HTML)
+    # Matching every escape keeps an escaped backslash before a "b" or "f" intact.
     return re.sub(r"\\.", lambda found: _LONG_ESCAPES.get(found[0], found[0]), text)
 
 

@@ -13,7 +13,10 @@ _PARTS_PER_PAUSE: Final = 2000
 
 
 def event_document(event: Event, pause: Callable[[], None] | None = None) -> bytes:
-    """Encode the result of a request, or a change that a watch reports. See `Keyspace.pause`."""
+    """Encode the result of a request, or a change that a watch reports.
+
+    `pause` is `Keyspace.pause`, which a long operation has to call at intervals.
+    """
     node = _tree(event.node, pause)
     action = event.action.encode()
     previous = event.previous
@@ -67,7 +70,7 @@ def _leaf(node: Node) -> bytes:
 
 def _attributes(node: Node) -> bytes:
     """Encode the fields that come before `nodes`."""
-    if not node.key:
+    if not node.key:  # the root
         return b'"dir":true'
     text = b'"key":' + json_bytes(node.key)
     if node.value is not None:

@@ -219,7 +219,10 @@ class _Call:
         return caller.may_change(self._written, self._path, parameters.recursive, compares)
 
     def _visible_part(self, event: Event) -> Event | None:
-        """Remove from a write's result what the caller may not read. A read is all or nothing."""
+        """Remove from a write's result what the caller may not read.
+
+        A read is all or nothing: return None if the caller may not see all of it.
+        """
         caller = self._caller
         node = event.node
         if self._reads:
@@ -230,7 +233,7 @@ class _Call:
         if caller.may_read(node.key):
             return event
         if self._parameters.refresh:
-            node.value = None
+            node.value = None  # In any other write, the caller sent the value itself.
         return Event(event.action, node, None, event.index)
 
     # --- responses

@@ -19,7 +19,7 @@ _MAX_QUEUED_BYTES = 64 << 10
 """Above this, the store stops delivering. It reads the events from its history later."""
 
 _document = lru_cache(1)(event_document)
-"""The store passes the same event to all its watches in turn."""
+"""Encodes each event only once, because the store passes it to all its watches in turn."""
 
 
 class Watches:
@@ -33,7 +33,10 @@ class Watches:
     def start(
         self, caller: Caller, written: bytes, parameters: Parameters
     ) -> tuple[int, AsyncIterator[bytes]]:
-        """Start a watch. Return the store's index and the response body. Raises V2Error."""
+        """Start a watch. Return the store's index and the response body. Raises V2Error.
+
+        `written` is the key's path as the URL has it. Permission checks need that spelling.
+        """
         watch = _Watch(self._store, caller, written, parameters)
         self._open.add(watch)
         if self._closed:
@@ -84,7 +87,7 @@ class _Watch:
         self._ended = False
         self._interrupted = False
         self._changed = asyncio.Event()
-        # A long poll also subscribes as a stream, because the caller may not see every event.
+        # A long poll also subscribes as a stream, to skip events that the caller may not read.
         self.subscription = store.watch(
             self._path, self._recursive, parameters.wait_index, stream=True, deliver=self._deliver
         )
@@ -137,5 +140,5 @@ class _Watch:
 
 
 def _has_value(event: Event) -> bool:
-    """Return whether an event is about a key, which includes a directory that replaces one."""
+    """Return whether an event's node or previous node is a key, whose value it could reveal."""
     return not event.node.dir or (event.previous is not None and not event.previous.dir)

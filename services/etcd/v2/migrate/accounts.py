@@ -1,4 +1,9 @@
-"""Imports v2's users and roles as v3's. Authentication is never enabled or disabled."""
+"""Imports v2's users and roles as v3's. Authentication is never enabled or disabled.
+
+Upstream's store has its keys below `/1`, and its accounts as JSON below `/2`. A v2 role grants
+access by path patterns, as in `{"read": ["/app/*"], "write": ["/app/lock"]}`. Each pattern becomes
+a v3 key range. The role `root` is not copied, because in v3 its name alone allows everything.
+"""
 
 from __future__ import annotations
 
@@ -158,7 +163,10 @@ async def compare(etcd: Client, wanted: Accounts) -> Accounts:
 
 
 async def _changed_rights(etcd: Client, todo: Accounts, roles: Collection[str]) -> list[str]:
-    """Say what writing `todo` changes for anonymous clients, new users and holders of `roles`."""
+    """Say what writing `todo` changes for anonymous clients, new users and holders of `roles`.
+
+    `roles` are the names of the roles that the cluster already has.
+    """
     is_enabled = await etcd.auth.enabled()
     when = "" if is_enabled else " once authentication is enabled"
     changes = []

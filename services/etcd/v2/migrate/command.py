@@ -65,7 +65,8 @@ def import_store(
 async def _access_warnings(etcd: Client, keys_only: bool) -> list[str]:
     """Say how to close a cluster that is more open than a source with authentication."""
     if not await etcd.auth.enabled():
-        # Without the source's role guest, v2's command would open all keys to anybody.
+        # `keys_only` leaves out the source's role guest. If that role is missing, v2's
+        # `auth enable` creates it with access to all keys, so recommend v3's command.
         command = f"ETCDCTL_API={3 if keys_only else 2} etcdctl auth enable"
         return [f"the source required authentication, and this cluster does not: {command}"]
     with suppress(AuthError):  # Only root may see the roles.
@@ -97,6 +98,7 @@ async def _import(
     await keys.write(etcd, changes, stored, _Progress(len(changes)).advance)
     await accounts.write(etcd, accounts_todo)
     stored = await keys.read(etcd, items)
+    # Items that were present before can have another expiration time, so they need not be exact.
     rechecked = keys.compare(plan.present, stored)
     wrong = [
         *keys.unverified(changes, stored),

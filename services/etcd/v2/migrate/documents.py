@@ -32,12 +32,12 @@ def from_store(document: Any) -> Tree:
     tree = Tree(Node(children={b"1": root}), index)
     for name in (b"machines", b"config"):
         tree.delete((b"1", b"_etcd", name), recursive=True)
-    tree.delete((b"1", b"_etcd"), directory=True)
+    tree.delete((b"1", b"_etcd"), directory=True)  # only if nothing else is in it
     return tree
 
 
 def from_snapshot_0_4(data: bytes) -> Tree:
-    """Read a `.ss` file."""
+    """Read a `.ss` file: a checksum line, then JSON whose `state` is the store in base64."""
     checksum, _, body = data.partition(b"\n")
     if zlib.crc32(body) != int(checksum, 16):
         raise ValueError("checksum mismatch")
@@ -51,7 +51,7 @@ def from_listing(top: Any, now: int) -> Tree:
     while pending:
         node = pending.pop()
         key = node.get("key", "") if node is top else node["key"]
-        parts = (b"1", *split(_bytes(key)))
+        parts = (b"1", *split(_bytes(key)))  # a `Tree` has the keys below /1
         value = None if node.get("dir") else _bytes(node.get("value", ""))
         expiration = _expiration(node, now)
         tree.index = int(node.get("createdIndex", 1)) - 1  # `create` uses the next index

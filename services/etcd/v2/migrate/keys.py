@@ -2,6 +2,9 @@
 
 Each node is one guarded transaction. It gets a revision of its own, as v2 watchers expect, and it
 never replaces a value that the comparison has not seen. The cluster is the only record of progress.
+
+In the cluster, a key's value is at the v3 key that equals its path, and its TTL is at `layout.KEYS`
+plus the path. A directory is *explicit* if it has a v3 key at `layout.DIRS` plus its path.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ class Item:
     path: bytes
     value: bytes | None
     created: int
+    """The createdIndex in the source."""
     expiration: int
     deadline: int
     """When the item expires, by itself or with a directory above it."""
@@ -93,7 +97,7 @@ class Plan:
 def items_of(tree: Tree) -> list[Item]:
     """Return the users' keys and directories, oldest first."""
     items: dict[bytes, Item] = {}
-    for parts, node in walk(tree.children()[b"1"]):
+    for parts, node in walk(tree.children()[b"1"]):  # a `Tree` has the keys below /1
         path = b"/" + b"/".join(parts)
         deadline = node.expiration
         expiring_parent = b""
@@ -172,6 +176,7 @@ async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
     if highest:  # Names have one length, so they compare as their numbers do.
         key = layout.SEQUENCE
         put = Put(layout.SEQUENCE, highest)
+        # A comparison of the value fails if the key is absent, so that case needs its own.
         if_absent = Txn().when(Compare.version(key).equals(0)).then(put)
         txn = Txn().when(Compare.value(key).less(highest)).then(put).otherwise(if_absent)
         await etcd.kv.do(txn, repeatable=True)
@@ -187,7 +192,7 @@ async def write(
         written()
     pending = (item for item in items if not _is_expiring_directory(item))
 
-    async def work() -> None:
+    async def work() -> None:  # All workers draw from the one generator.
         for item in pending:
             await _write_one(etcd, item, stored)
             written()

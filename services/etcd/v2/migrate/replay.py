@@ -2,6 +2,9 @@
 
 Membership changes are replayed too: upstream keeps its members in the v2 store, so they use up
 indexes. *Upstream* is the original etcd, which wrote the entries.
+
+The cluster's own data is below `/0`. A member's peer URLs and its learner flag are JSON at
+`/0/members/ID/raftAttributes`. A SYNC request carries the leader's time, and makes nodes expire.
 """
 
 from __future__ import annotations
@@ -177,7 +180,7 @@ def _set_member(
     is_second_learner = wanted.get("isLearner") and any(
         member.get("isLearner") for member in others
     )
-    if not is_second_learner:
+    if not is_second_learner:  # Upstream allows only one learner.
         tree.create(path, context)
 
 

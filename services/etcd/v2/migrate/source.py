@@ -76,6 +76,7 @@ def _read_file(path: Path, data: bytes, now: int) -> Source:
     if "errorCode" in document:
         message = f"{path} holds an error of etcd instead of keys: {document.get('message')}"
         raise MigrationError(message, "export the keys again", command=_EXPORT)
+    # What is left is the response to a GET, or just its `node`.
     top = document if document.keys() & {"key", "dir"} else document["node"]
     warnings = ["a GET shows no hidden keys below the path that it names, and no users or roles"]
     directories = [node for node in top.get("nodes") or () if node.get("dir")]
@@ -87,7 +88,7 @@ def _read_file(path: Path, data: bytes, now: int) -> Source:
 def _read_directory(path: Path, wal_dir: Path | None) -> Source:
     names = {entry.name for entry in path.iterdir()}
     member = path / "member" if "member" in names else path
-    if (member / "identity").exists():
+    if (member / "identity").exists():  # Only Strake's etcd writes this file.
         message = f"{path} was not written by upstream etcd"
         raise MigrationError(message, "copy its data with a snapshot", command=f"{_RESTORE} FILE")
     if {"log", "conf"} <= names and "member" not in names:
@@ -132,7 +133,7 @@ def _replay(log: wal.Log, source: Source, is_shifted: bool) -> None:
     `is_shifted` means that the log lacks the membership changes, and so the indexes that they used.
     """
     tree = source.tree
-    if is_shifted:
+    if is_shifted:  # Without a snapshot, assume that the cluster began with one member.
         tree.index = tree.index or _FOUNDING_INDEXES
     uncertain: set[bytes] = set()
     for entry in log.entries[: log.committed]:
@@ -164,6 +165,7 @@ def _replay_uncommitted(uncommitted: list[wal.Entry], source: Source) -> None:
 
 
 def _has_v3_keys(database: Path) -> bool:
+    """Return whether the bbolt database is readable and has anything in its bucket `key`."""
     with (
         suppress(FileNotFoundError, ValueError, CorruptError),
         database.open("rb") as file,

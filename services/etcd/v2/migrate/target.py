@@ -21,7 +21,9 @@ _REFLECTION = Method(
 _FRAMING_BYTES = 64
 """More than the tags and lengths of an item's transaction take."""
 _SURELY_FITS = 1 << 10
+"""A request of this size needs no probe. It is also the margin in the limit that we suggest."""
 _MAX_PROBES = 10
+"""The most items that are probed, and so the most that an error names."""
 
 
 async def check_shared_store(etcd: Client) -> None:
@@ -39,7 +41,10 @@ async def check_shared_store(etcd: Client) -> None:
 
 
 async def check_sizes(etcd: Client, items: Sequence[Item]) -> None:
-    """Refuse items that exceed the members' limit for a request, which no API reports."""
+    """Refuse items that exceed the members' limit for a request, which no API reports.
+
+    Probe with requests of the items' sizes, largest first, until one is accepted.
+    """
     too_large = []
     for item in sorted(items, key=_request_size, reverse=True)[:_MAX_PROBES]:
         if _request_size(item) <= _SURELY_FITS or await _fits(etcd, item):
@@ -55,6 +60,10 @@ async def check_sizes(etcd: Client, items: Sequence[Item]) -> None:
 
 
 def _request_size(item: Item) -> int:
+    """Estimate the size of the transaction with which `keys.write` stores an item.
+
+    Besides its puts, it has comparisons of the item's first key and of its expiring parent.
+    """
     puts = item.puts()
     identifying_key, _ = puts[0]
     compared_keys = len(identifying_key) + len(item.expiring_parent)

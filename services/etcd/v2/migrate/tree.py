@@ -59,6 +59,7 @@ class Tree:
         self.root = root or Node(children={b"0": Node(children={}), b"1": Node(children={})})
         self.index = index
         self._expiring: list[tuple[int, int, Parts, Node]] = []
+        """A heap of (expiration, tie-breaker, path, node). Outdated entries stay until popped."""
         self._order = count()
         for parts, node in walk(self.root):
             self._schedule(parts, node)

@@ -1,7 +1,9 @@
 """Reads the snapshot files and the write-ahead log (WAL) of upstream etcd 2.3 to 3.5.
 
-A WAL segment is a sequence of frames: a 64-bit length, a record, and padding whose size is in the
-length's top byte. A record has a type, data, and the CRC-32C of the data of all records so far.
+A WAL segment is a file named `SEQUENCE-FIRST_INDEX.wal`, in hexadecimal. It is a series of frames:
+a 64-bit length, a record, and padding. If the length's top bit is set, the low three bits of its
+top byte are the size of the padding. The rest of the file is zeros. A record has a type, data, and
+the CRC-32C of the data of all records so far.
 
 These protobuf fields are read:
 
@@ -29,6 +31,7 @@ from services.etcd.v2.migrate.messages import Message
 
 OTHER_MEMBER = "use the data directory of another member"
 
+# The types of records.
 _METADATA = 1
 _ENTRY = 2
 _STATE = 3
@@ -68,7 +71,10 @@ class Log:
     committed: int = 0
     """How many of the entries the member knew to be committed."""
     is_backup: bool = False
-    """Whether `etcdctl backup` wrote the log. It ends with its only state and a snapshot record."""
+    """Whether `etcdctl backup` wrote the log.
+
+    Such a log starts with segment 0, has at most one hard state, and ends with a snapshot record.
+    """
     torn: str = ""
     """Where the log ends in an incomplete record, if it does."""
 
@@ -171,7 +177,11 @@ def _records(paths: list[Path], log: Log) -> Iterator[tuple[int, bytes]]:
 
 
 def _decode_record(frame: bytes, previous: int | None) -> tuple[int, bytes, int]:
-    """Return a record's type, data and checksum. A CRC record begins each segment."""
+    """Return a record's type, data and checksum. `previous` is the preceding record's checksum.
+
+    Each segment begins with a CRC record, which repeats the checksum so far. In the first segment
+    that is read, there is nothing to check it against.
+    """
     record = Message(frame)
     kind = record.number(1)
     crc = record.number(2)

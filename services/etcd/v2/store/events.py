@@ -74,7 +74,7 @@ def events_of(keyspace: Keyspace, revision: int, records: Sequence[bytes], now: 
         is_dir = key.startswith(DIRS)
         path = key[len(DIRS) :] if is_dir else key
         if not is_clean(path):
-            continue
+            continue  # This includes `KEYS + path`, which is all that the refresh of a key writes.
         if not isinstance(record, Tombstone):
             events += _written(keyspace, revision, path, is_dir, changed, now)
             continue
@@ -95,6 +95,10 @@ def _put_record(changed: dict[bytes, bytes], key: bytes) -> bytes | None:
 def _removed_directories(
     after: Tree, changed: dict[bytes, bytes], deletion: Deletion | None
 ) -> set[bytes]:
+    """Return the directories that the revision removed.
+
+    One that only its contents imply has no key under `DIRS`, so only `deletion` names it.
+    """
     paths = {key[len(DIRS) :] for key in changed if key.startswith(DIRS)}
     if deletion is not None and deletion.is_dir:
         paths.add(deletion.path)
@@ -113,6 +117,11 @@ def _written(
     changed: dict[bytes, bytes],
     now: int,
 ) -> list[Event]:
+    """Return the event of a put, if watches are to see it.
+
+    The action and the time come from the metadata that was put in the same revision. A key that
+    was put always has an event, which is a `set` unless the metadata names another visible action.
+    """
     stored = _put_record(changed, (DIRS if is_dir else KEYS) + path)
     metadata = None if stored is None else read_metadata(stored)
     if is_dir and (metadata is None or metadata.action == SILENT):
@@ -135,6 +144,7 @@ def _deleted(
     *,
     is_dir: bool,
 ) -> list[Event]:
+    """Return the event of a removal: by a v2 request (`deletion`), by expiry, or by a v3 client."""
     if deletion is not None and deletion.path == path:
         event = event_at(keyspace, revision, deletion.action, path, is_dir, deletion.written)
         return [] if event is None else [event]

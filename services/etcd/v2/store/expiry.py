@@ -1,11 +1,13 @@
 """Finds expired v2 nodes and stale metadata, and builds the transactions that delete them.
 
+Metadata is *stale* once its key has been written or deleted without it, as a v3 client does.
+
 Every member runs this, with or without `--enable-v2`. The leader acts at once. A follower acts a
 little later, in case the leader is of a version without v2. The transactions compare what they
 delete, so duplicates are harmless, and they contain no puts, so they work on a full store.
 
-Nothing is added to the commit path. Each call reads the changes since the previous one, or the
-metadata keys if those are fewer, so it costs next to nothing while v2 is unused.
+Nothing is added to the commit path. Each call of `due` reads the changes since the previous one, or
+the metadata keys if those are fewer, so it costs next to nothing while v2 is unused.
 """
 
 from __future__ import annotations
@@ -174,6 +176,10 @@ class Expiry:
 
 
 def _is_early(tracked: _Tracked, monotonic: float, leading: bool) -> bool:
+    """Return whether a node that is due by the wall clock has not yet lived its TTL on this member.
+
+    The leader allows for having seen the write up to `_NOTICE_SECONDS` late.
+    """
     if leading:
         return tracked.is_witnessed and monotonic < tracked.follower_due - _NOTICE_SECONDS
     return monotonic < tracked.follower_due

@@ -53,7 +53,7 @@ class Sequencer:
         queue = self._queue
         losses = 0
         while queue:
-            info = queue[-1].info
+            info = queue[-1].info  # Turn keys are written with the newest request's identity.
             if losses >= _LOSSES_BEFORE_TURN or self._turns():
                 await self._wait_for_turn(info)
             batch = [queue.popleft() for _ in range(min(len(queue), _MAX_BATCH))]
@@ -115,7 +115,7 @@ class Sequencer:
 
     def _turns(self) -> list[bytes]:
         """Return the records of the waiting members, oldest first."""
-        prefix_end = TURNS.removesuffix(b"/") + b"0"
+        prefix_end = TURNS.removesuffix(b"/") + b"0"  # "0" is the character after "/"
         query = RangeQuery(TURNS, prefix_end)
         return sorted(self._writer.machine.store.range(query).records, key=create_revision)
 
@@ -127,6 +127,7 @@ class Sequencer:
             txn.put(self._turn, b"")
             if not await self._commit(txn, info):
                 return
+        # Watch the member that is first, and end its turn if it keeps it for too long.
         current_turn = b""
         turn_started = 0.0
         while (turns := self._turns()) and key_of(turns[0]) != self._turn:

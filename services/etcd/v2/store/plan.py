@@ -30,6 +30,7 @@ MAX_TRANSACTION_BYTES: Final = 24 << 20
 """As upstream, `--max-request-bytes` does not apply to v2, where a form can have 10 MiB."""
 
 _YEAR_2000: Final = 946_684_800 * SECOND
+"""When it creates a node, upstream takes an earlier time for no expiration."""
 _INT64: Final = 1 << 63
 
 
@@ -58,6 +59,7 @@ class Plan:
         self.is_dir = False
         """Whether the node that is written or deleted is a directory."""
         is_root = not path
+        # A compare-and-delete of the root fails below, as that of any directory does.
         if is_root and self.action != COMPARE_AND_DELETE:
             raise tree.error(Code.ROOT_READ_ONLY, b"/")
         if self.action == SET or self.action == CREATE:
@@ -66,6 +68,7 @@ class Plan:
             self._delete(full)
         else:
             self._update(strict)
+        # An update without a TTL removes the present one, so it counts too.
         sets_ttl = self.action == UPDATE or (request.ttl is not None and request.method == "PUT")
         if self.is_dir and sets_ttl and not request.may_expire_children:
             raise V2Error(Code.UNAUTHORIZED, "Insufficient credentials")
@@ -87,6 +90,8 @@ class Plan:
         if is_key and not replace:
             raise tree.error(Code.NODE_EXISTS, path)
         overwrites_value = is_key and not request.dir
+        # A refresh and a create depend on whether the key exists. So does an overwrite, which skips
+        # the checks below. Any other set has the same result if the key appears or disappears.
         if refresh or not replace or overwrites_value:
             txn.require_exists(path, exists=is_key)
         if not overwrites_value:
@@ -114,7 +119,10 @@ class Plan:
             txn.delete(KEYS + path)
 
     def _make_parents(self) -> None:
-        """Give each ancestor a metadata key, so that it outlives its children."""
+        """Give each ancestor a metadata key, so that it outlives its children.
+
+        Walk upward until an ancestor has one. If ancestors are keys, report the topmost.
+        """
         tree = self._tree
         txn = self.txn
         path = self.path[: self.path.rfind(b"/")]
@@ -126,7 +134,7 @@ class Plan:
             if tree.record(path) is not None:
                 blocking_key = path
             txn.require_exists(path, exists=False)
-            implied = tree.directory(path)
+            implied = tree.directory(path)  # exists if v3 clients have put keys below the path
             created = 0 if implied is None else implied.created
             unless_present = Transaction()
             unless_present.require_exists(DIRS + path, exists=False)

@@ -79,7 +79,7 @@ class Transaction:
         self._require(key, _MOD_REVISION_IS + varint(0 if record is None else mod_revision(record)))
 
     def require_created(self, key: bytes, revision: int) -> None:
-        """Require that a key has existed since `revision`, when it was created."""
+        """Require that a key was created at `revision`, or with 0 that it does not exist."""
         self._require(key, _CREATE_REVISION_IS + varint(revision))
 
     def require_value(self, key: bytes, value: bytes) -> None:
