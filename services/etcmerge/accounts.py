@@ -129,7 +129,9 @@ class _Merger:
         self.history = MergeHistory(history.offered | _optional(base), set(history.own))
         self.notes: dict[str, list[str]] = {}
         self._groups_changed = local[GROUP].text() != image[GROUP].text()
+        """If not, the local file is the image's own, so the administrator granted nothing in it."""
         self._created: set[tuple[str, str]] = set()
+        """The file and the name of each account that this merge has added."""
 
     def run(self) -> None:
         for path in (GROUP, PASSWD):
@@ -175,12 +177,15 @@ class _Merger:
                 f"{holder[0]} has {id_kind} {wanted_id}."
             )
         if path == GROUP:
-            new[_MEMBERS] = ""
+            new[_MEMBERS] = ""  # `_memberships` adds those of the members that exist here.
         table.add(new)
         self._created.add((path, name))
 
     def _free_id(self, name: str, candidates: range) -> str:
-        """Return an ID that no account has. A user gets that of its own group, if it can."""
+        """Return the first of `candidates`, or else a regular ID, that is free as a UID and a GID.
+
+        Accounts called `name` do not count, so a user can get the ID of its own group.
+        """
         files = (side[path] for side in (self.local, self.image) for path in (PASSWD, GROUP))
         used = {row[_ID] for table in files for row in table if row[0] != name}
         used |= {row[_GID] for row in self.local[PASSWD]}
@@ -233,6 +238,7 @@ class _Merger:
                 _set_member(entry, user, is_member=is_member)
 
     def _subordinate_ids(self, path: str) -> None:
+        """Add the image's ranges that are offered for the first time, moved if they overlap."""
         table = self.local[path]
         for name, start, count in self.image[path]:
             offered = f"{path}:{name}" in self.history.offered

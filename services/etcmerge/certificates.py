@@ -1,7 +1,11 @@
 """Rebuilds the CA store from the release's CAs and the administrator's.
 
 The *selection* is the file that lists which of the release's CAs are trusted. The *store* is the
-directory with the symlinks to the trusted CAs, and the *bundle* has them all in one file.
+directory with the symlinks to the trusted CAs, and the *bundle* has them all in one file. A comment
+in the bundle names the file that each certificate came from, unless it was appended by hand.
+
+The administrator's own CAs are files in the store or in `_ANCHORS`. Those in `_BLOCKLISTS` are
+never trusted.
 """
 
 from __future__ import annotations
@@ -32,7 +36,9 @@ _BLOCKLISTS = ("/etc/pki/ca-trust/source/blocklist", "/etc/pki/ca-trust/source/b
 _SUFFIXES = (*ca_store.STORE_SUFFIXES, ".der")
 _HOOKS = "/etc/ca-certificates/update.d"
 _FOR_HOOKS = f"{RUNTIME}/ca-changes"
+"""The changes that `run_hooks` has yet to pass on, as lines of `+PATH` or `-PATH`."""
 _HASH_LINK = re.compile(r"[0-9a-f]{8}\.\d+")
+"""A name by which OpenSSL looks up a CA: the hash of its subject and a counter."""
 
 
 @dataclass(slots=True)
@@ -149,6 +155,7 @@ def _unlinked(default: EtcFile, store: Mapping[str, EtcFile], bundled: Collectio
     missing = {name for name, link in links.items() if link is None}
     # A CA is in the bundle only after its symlink was made, so a power cut deletes none.
     deleted = {name for name in missing if f"{SHIPPED}/{name}" in bundled}
+    # If half of the links or more are gone, the store was damaged, and not edited.
     is_damage = 2 * len(deleted) >= len(links)
     return masked if is_damage else masked | deleted
 
@@ -212,6 +219,7 @@ def _adopt(
         fingerprint = certificate.fingerprint
         if source_path:
             continue  # It came from a file.
+        # A CA that an earlier release shipped was not appended by hand, and must not be revived.
         if fingerprint in known or legacy.shipped_ca(fingerprint) or not certificate.is_valid():
             continue
         known.add(fingerprint)

@@ -37,7 +37,7 @@ def _state_of(machine: LocalFiles, path: str, image: Snapshot) -> str:
     """Return "added", "deleted" or "modified", or "" if the path is no change."""
     file = machine.path(path)
     shipped = image.get(path)
-    if shipped is None and not file.is_symlink():
+    if shipped is None and not file.is_symlink():  # A new symlink may be a generated one.
         return "" if file.is_dir() else "added"
     local = machine.read(path)
     directory, _, name = path.rpartition("/")

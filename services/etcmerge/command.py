@@ -14,6 +14,7 @@ def run_as_root(name: str, machine: LocalFiles, action: Callable[[], int]) -> in
     """Call `action`, and return the exit status of the command `name`."""
     os.umask(0o022)
     try:
+        # The owner of `machine.root` is accepted too, for a root directory other than `/`.
         if os.geteuid() not in (0, machine.root.stat().st_uid):
             raise StrakeError("this command requires root", "run it again", command=f"sudo {name}")
         return action()

@@ -104,7 +104,7 @@ def _diff(machine: LocalFiles, options: argparse.Namespace) -> int:
         print(json.dumps({"files": rows, "notes": list(record.load(machine).notes())}, indent=2))
         return 0
     for path, state in selected:
-        if path in options.paths:
+        if path in options.paths:  # A file that was named, and not just found in a directory.
             _print_differences(machine, path, state, image)
         else:
             print(f"{changes.LETTERS[state]} {valid_utf8(path)}")
@@ -152,12 +152,12 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
                 f"{path} is not restored, because it is the key of a volume that is in use",
                 "to replace it all the same, store a copy elsewhere and delete it first",
             )
-    disk_warnings = disks.in_use(machine)
+    disk_warnings = disks.in_use(machine)  # Printed for the disks that /etc sets up no longer.
     with machine.locked():
         _restore_files(machine, sources, image)
         if ca_store.SELECTION in options.paths:
             certificates.update(machine, image, image)
-        if options.source:
+        if options.source:  # A snapshot's version may lack changes of the running release.
             for note in merge.merge(machine).notes:
                 print(valid_utf8(note))
     for name in sorted(disk_warnings.keys() - disks.in_use(machine).keys()):
@@ -212,7 +212,7 @@ def _shipped(path: str, image: Snapshot) -> EtcFile:
 def _restore_files(
     machine: LocalFiles, sources: dict[str, tuple[EtcFile, HistoryEntry | None]], image: Snapshot
 ) -> None:
-    if machine.has_files_in_memory():
+    if machine.has_files_in_memory():  # First store what a merge on a full disk could not.
         merge.merge(machine)
     if any(machine.read(path) != entry for path, (entry, _) in sources.items()):
         with suppress(OSError):  # the disk is full; the backup of each file is checked

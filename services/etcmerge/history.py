@@ -79,6 +79,8 @@ def capture(machine: LocalFiles) -> Changes:
     entries = {}
     skipped = []
     bytes_left = _MAX_TOTAL_SIZE
+    # Small files go first, so that as many as possible fit. One that does not fit is not read, and
+    # is skipped like a special file.
     for size, path in sorted((_size(machine.path(path)), path) for path in changed):
         fits = size <= min(bytes_left, MAX_FILE_SIZE)
         entry = machine.read(path) if fits else EtcFile(b"", Kind.OTHER)
@@ -89,6 +91,7 @@ def capture(machine: LocalFiles) -> Changes:
             entry = None  # a directory has replaced the image's file
         entries[path] = entry
         bytes_left -= size
+    # A file that could not be merged still derives from an older image.
     bases = {path: older_bases.get(path, image.get(path)) for path in entries}
     return Changes(entries, bases, dict(_directories(machine)), tuple(sorted(skipped)))
 

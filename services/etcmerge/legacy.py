@@ -34,7 +34,9 @@ core:x:1000:
 """
 _SUBORDINATE_IDS = "core:100000:65536\n"
 _AFTER_351 = ("etcd", "fleet", "wheel")
+"""The accounts that only the releases after 351 had."""
 
+# The first ten hexadecimal digits of each CA's SHA-256 fingerprint.
 _CA_FINGERPRINTS = """
 018e13f077 02bdf96e2a 02ed0eb28c 0376ab1d54 0552e6f83f 08170d1aa3 0a81ec5a92 0c2cd63df7 11437cda7b
 125609aa30 1465fa2053 16af57a9f6 1793927a06 179fbc148a 18ce6cfe7b 18f1fc7f20 1ba5b2aa8c 22a2c1f7bd

@@ -4,6 +4,8 @@ A merge runs unattended, so it is stricter than diff3 about meaning: it gives up
 changed the same setting, even in different parts of the file. Comments never cause a conflict.
 
 `base` is the text that both sides started from, `image` is the release's, and `local` the owner's.
+In the code, their lines are `old`, `new` and `own`. A *setting* is a line that is neither blank nor
+a comment, and its *key* is its first word.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from difflib import SequenceMatcher
 
 _KEY = re.compile(r"[^\s=]*")
 _SECTION = re.compile(r"\[|(match|host)\s", re.IGNORECASE)
+"""The start of a section, which changes the meaning of later lines: `[Name]`, or SSH's blocks."""
 _DIRECTIVE = re.compile(r"#include(dir)?\s")  # sudoers
 
 
@@ -78,7 +81,7 @@ def merge(base: str, image: str, local: str) -> str | None:
         )
         if not is_unsafe:
             accepted.append(hunk)
-        elif hunk.settings:
+        elif hunk.settings:  # An unsafe change of comments alone is simply left out.
             return None
     # At the same position the image's lines come first, because the local ones may open a section.
     return _patched(_local_spelling(old, own), [*accepted, *local_hunks])
@@ -94,6 +97,7 @@ def _patched(unchanged: Sequence[str], hunks: Iterable[_Hunk]) -> str:
 
 
 def _collide(hunk: _Hunk, local: _Hunk) -> bool:
+    """Return whether two changes overlap, or adjoin while the local one removes or renames keys."""
     overlap = hunk.start < local.end and local.start < hunk.end
     touch = hunk.start <= local.end and local.start <= hunk.end
     return overlap or (touch and not local.keeps_structure)

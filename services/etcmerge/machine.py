@@ -1,8 +1,9 @@
 """Access to the files of the running system, with writes that survive a power cut.
 
-If STATE is full, the machine still needs its accounts and CAs. After the first write that fails,
-nothing more is stored, so STATE looks as it would after a power cut. The new content of a file is
-then kept in /run and bind-mounted over the file, until the next merge or boot.
+The STATE partition holds /var, /home and the changes to /etc. If it is full, the machine still
+needs its accounts and CAs. After the first write that fails, nothing more is stored, so the
+partition looks as it would after a power cut. The new content of a file is then kept in /run and
+bind-mounted over the file, until the next merge or boot. These are the *files in memory*.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from services.lib.errors import StrakeError
 from services.lib.proc import run
 
 STATE = "/var/lib/strake/etc"
+"""The directory of this package's own state, not the partition of the same name."""
 RUNTIME = "/run/strake/etc"
 _UPPER = "/state/etc/upper"
 _IN_MEMORY = f"{RUNTIME}/files"

@@ -58,6 +58,7 @@ class _Merger:
         self.at_boot = at_boot
         self.image = record.load_image(machine)
         self.base = record.load_base(machine)
+        """None if no base is stored. The image stands in for it then, or `legacy` for accounts."""
         self.record: Record = record.load(machine)
         self.messages: list[str] = []
 
@@ -99,6 +100,8 @@ class _Merger:
                 self.messages.append(f"{path} is left out, because its directory was replaced")
         stored.bases = result.bases
         stored.conflicts = result.conflicts
+        # Remember the paths that images no longer have, unless this merge itself removed the file.
+        # `plan.make` needs them to tell a file that the administrator deleted from a new one.
         departed = {*stored.departed, *base} - {*self.image, *result.changes}
         stored.departed = {path for path in departed if not plan.is_generated(path)}
 

@@ -21,6 +21,7 @@ GENERATED = frozenset({*accounts.FILES, ca_store.SELECTION, "/etc/ld.so.cache", 
 _TABLES = re.compile(
     r"/etc/(environment|ethertypes|hosts|networks|nsswitch\.conf|protocols|rpc|services|shells)"
 )
+"""Files whose lines are independent of each other."""
 _BANNERS = frozenset({"/etc/issue", "/etc/issue.net", "/etc/motd"})
 _NOT_LINE_BASED = (".json", ".conflist", ".xml", ".yaml", ".yml", ".pem", ".crt")
 _MASK = EtcFile.symlink("/dev/null")
@@ -71,11 +72,12 @@ def make(
             continue
         local = read(path)
         if path in unwanted:
-            if local == new:
+            if local == new:  # It shows through the overlay, so it has to be deleted.
                 plan.changes[path] = None
         elif local is None:
-            # A directory that was deleted hides even the files that are added to it later.
-            # `systemctl disable` deletes a .wants directory together with its last symlink.
+            # A new file of the image normally shows through the overlay. It is missing if its
+            # directory was deleted, as `systemctl disable` deletes a .wants directory with its
+            # last symlink, so write it. Any other missing file was deleted on purpose.
             if old is None and path not in departed:
                 plan.changes[path] = new
         elif local != new:

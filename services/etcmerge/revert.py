@@ -69,7 +69,7 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     Raises:
         StrakeError, OSError: a file cannot be written.
     """
-    if machine.has_files_in_memory():
+    if machine.has_files_in_memory():  # First store what a merge on a full disk could not.
         merge.merge(machine)
     image = record.load_image(machine)
     current = history.capture(machine)
@@ -77,7 +77,7 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
     wanted = _differing_files(saved, current, image, skipped)
     disk_keys = [path for path, entry in wanted.items() if disks.holds_key(machine, path, entry)]
     wanted = {path: entry for path, entry in wanted.items() if path not in disk_keys}
-    disk_warnings = disks.in_use(machine)
+    disk_warnings = disks.in_use(machine)  # Reported for the disks that /etc sets up no longer.
     deleted = [path for path, entry in wanted.items() if entry is None]
     for path in deleted:
         if machine.path(path).is_symlink() or not machine.path(path).is_dir():
@@ -87,6 +87,8 @@ def revert(machine: LocalFiles, saved: Changes) -> Reverted:
         if entry is not None:
             machine.put(path, entry)
     machine.check_stored()
+    # With the running release as their base, this merge leaves the restored files alone, and only
+    # repairs the accounts and CAs. Their true bases are recorded afterwards, for the next merge.
     record.forget(machine, [*wanted, *saved.files])
     merge.merge(machine)
     rebase(machine, saved, saved.files, image)

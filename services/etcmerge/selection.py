@@ -55,7 +55,9 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
         name = resolve(line)
         if name in shipped:
             result.append(f"!{name}" if name in denied else name)
-        elif name not in in_base or _is_denied(line):  # Distrust must outlast a rollback.
+        elif name not in in_base or _is_denied(line):
+            # Keep comments and unknown names. The line of a CA that the release dropped is kept
+            # only if it has a `!`, because distrust must outlast a rollback.
             result.append(line)
             if name:
                 unknown.append(line.strip())

@@ -32,7 +32,7 @@ def _parser() -> argparse.ArgumentParser:
 def _update(machine: LocalFiles, options: argparse.Namespace) -> int:
     print(f"Updating certificates in {STORE}...", flush=True)
     with machine.locked():
-        if machine.has_files_in_memory():
+        if machine.has_files_in_memory():  # First store what a merge on a full disk could not.
             merge.merge(machine)
         image = record.load_image(machine)
         base = record.load_base(machine) or image

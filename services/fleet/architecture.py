@@ -1,9 +1,9 @@
 """The metadata key `architecture`, by which a unit asks for x86-64 or arm64.
 
-A machine that is not x86-64 declares the key itself. The others get it as an override, and only
-once the cluster has a use for it. Every version of fleetd reads overrides, so the key is right for
-machines that know no architectures, under any leader, and after a rollback. A cluster that has no
-use for the key never sees it.
+A machine that is not x86-64 declares the key itself. The others get it as an *override*: metadata
+that is stored for them in the registry. Every version of fleetd reads overrides, so the key is
+right for machines that know no architectures, under any leader, and after a rollback. The override
+is set only once a unit asks for the key or an arm64 machine joins, so other clusters never see it.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A directory exists if it has a metadata key, or if any v3 key starts with its path and a slash. v3
 allows a key at the path of a directory. That path is then a key, and is not listed as a directory.
-A directory without a metadata key is called *implied*.
+A directory without a metadata key is called *implied*. A name that starts with "_" is *hidden*.
 
 The character after the slash is "0", so the keys below `path` end before `path + b"0"`.
 """
@@ -76,7 +76,7 @@ class Tree:
         if stored is not None and describes(stored, record):
             metadata = read_metadata(stored)
             if metadata is not None:
-                node.modified = mod_revision(stored)
+                node.modified = mod_revision(stored)  # A refresh writes only the metadata.
                 node.created = metadata.created or node.modified
                 node.expiration = metadata.expiration
         return node

@@ -91,7 +91,7 @@ class Watches:
         self._lagging: dict[Watch, None] = {}
         self._scheduled = False
         self._unfinished: tuple[int, list[Event]] = (0, [])
-        """The latest revision with many events, in the middle of which watches may have stalled."""
+        """The last revision within which a watch stalled, with its events, kept for resuming."""
         self.count = 0
 
     def add(
@@ -169,6 +169,8 @@ class Watches:
         start = first.next_revision
         rows, last_revision = self._hub.read_history(start, first.step)
         at_end = last_revision >= keyspace.revision
+        # Serve the watches whose position is in these rows. If the rows reach the end of the
+        # history, include those beyond it, which have nothing to read and only become synced.
         served = [
             watch
             for watch in self._lagging

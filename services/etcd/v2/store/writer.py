@@ -28,7 +28,7 @@ Outcome = Event | V2Error | EtcdError
 Done = Callable[[Outcome], None]
 
 _STRICT_ATTEMPTS: Final = 3
-"""How often an update may lose to other writes of its key before it stops competing with them."""
+"""How often an update may lose to other writes of its key before it is no longer `strict`."""
 _MAX_ATTEMPTS: Final = 50
 
 
@@ -80,7 +80,7 @@ class PendingWrite:
         try:
             plan = self._make_plan(self._writer.tree(), self.request.path)
         except (V2Error, EtcdError):
-            plan = None
+            plan = None  # The local state may be out of date, so plan again after a barrier.
         if plan is None:
             self._writer.consensus.read_barrier(self._after_barrier)
         else:
@@ -118,7 +118,11 @@ class PendingWrite:
         return Plan(tree, self.request, path, self._now, self._attempts < _STRICT_ATTEMPTS, full)
 
     def propose(self, plan: Plan, applied: ResultCallback) -> None:
-        """Propose a plan, subject to the quota. `applied` must pass the result to `settle`."""
+        """Propose a plan, subject to the quota. `applied` must pass the result to `settle`.
+
+        A deletion is always proposed. Another write is refused if it would take the space that is
+        reserved for root. If it exceeds the quota, it also raises the NOSPACE alarm.
+        """
         self._plan = plan
         self._attempts += 1
         writer = self._writer
