@@ -54,7 +54,8 @@ def fixed_cves(old: Mapping[str, Any], new: Mapping[str, Any]) -> tuple[str, ...
     """Return the CVE IDs that were fixed in a package between two releases.
 
     `old` and `new` are the package's entries in the packages.json of each release. The result is
-    empty unless `new` has a higher version.
+    empty unless `new` has a higher version. An entry's `changes` is the parsed changelog of the
+    source package, so it is searched by `source_version`, which can differ from `version`.
     """
     if Version(old["version"]) >= Version(new["version"]):
         return ()

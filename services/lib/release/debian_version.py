@@ -14,7 +14,9 @@ _PARTS = re.compile(r"([^0-9]*)([0-9]*)")
 _VALID = re.compile(r"(?:[0-9]+:[0-9A-Za-z.+:~-]+|[0-9A-Za-z.+~-]+)\Z")
 
 _Run = tuple[tuple[int, ...], int]
+"""The ranks of a run of non-digits, and the number that follows it."""
 _END: _Run = ((0,), 0)
+"""An empty run followed by 0, which is how dpkg treats the end of a version."""
 
 
 @functools.total_ordering
@@ -54,7 +56,8 @@ def compare(left: str, right: str) -> int:
 
 def _part_key(part: str) -> tuple[_Run, ...]:
     # Each run ends with rank 0, which sorts between `~` (-1) and letters. The key ends with an
-    # empty run, so that "1" has an element to compare with the "~" of "1~".
+    # empty run, so that "1" has an element to compare with the "~" of "1~". The empty runs that
+    # `findall` leaves at the end are dropped, so that "" and "0" get the same key.
     runs = [(_order(text), int(digits or 0)) for text, digits in _PARTS.findall(part)]
     while len(runs) > 1 and runs[-1] == _END:
         runs.pop()

@@ -45,7 +45,7 @@ class Notice:
 
 
 def pack(notices: Iterable[Notice]) -> bytes:
-    """Return the archive of the notices. It depends on nothing else."""
+    """Return a reproducible archive of the notices. Those with the same text share a member."""
     member_by_text: dict[str, str] = {}
     rows = []
     for notice in sorted(notices):

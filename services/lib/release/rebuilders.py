@@ -17,10 +17,13 @@ from services.lib.errors import StrakeError
 from services.lib.text.plural import counted
 
 KEY = "UPDATE_REBUILDERS"
-"""A release that does not know this key takes it for a misspelled UPDATE_GROUP, and so stops its
-automatic updates. With most other names, it would go on installing releases unchecked."""
+"""The key in update.conf for the number of rebuilders that must agree.
+
+An older release that does not know this key takes it for a misspelled UPDATE_GROUP, and so stops
+its automatic updates. With most other names, it would go on installing releases unchecked.
+"""
 SHORT_KEY = "REBUILDERS"
-"""What such a release writes to update.conf for `coreos.update.rebuilders` in a cloud-config."""
+"""The alias that an older release writes for `coreos.update.rebuilders` in a cloud-config."""
 DIRECTORY = "/etc/strake/rebuilders.d"
 
 P256_PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1

@@ -5,8 +5,11 @@
     metal      x86-64        metal    `metal-uki`  `metal-uki` `ID_VERSION-metal.efi`
     arm64      arm64         metal    `arm64-uki`  `uki-arm64` `ID_VERSION-arm64.efi`
 
-Programs that know only x86-64 take every kind that ends in `-slot` for a flavor, and find files by
-the ends of their names. So another architecture comes last, in a kind and in a file's stem.
+The table shows how each variant names its UKI: as a build target, as a *kind* of artifact in a
+release, and as a file. A target's *role* says what it builds, such as `uki` or `tree`.
+
+In a kind and in a file's stem, an architecture comes last. Programs that know only x86-64 would
+take a kind `arm64-slot` for a flavor of x86-64, and they find files by the ends of their names.
 """
 
 from __future__ import annotations

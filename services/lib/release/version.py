@@ -24,6 +24,7 @@ _RESERVED = (
     *("root", "targets", "snapshot", "timestamp", "keys", "online", "artifacts"),
     *("rebuilders", "qualifiers", "check", "checks", "default", "all", *BRANCHES),
 )
+"""Names that a brand's channel cannot have, such as those of TUF roles and of built-in channels."""
 LINE_NAME = toml.StringFormat(
     rf"(?!(?:{'|'.join(_RESERVED)})$)[a-z][a-z0-9]{{1,23}}",
     "2 to 24 lowercase letters and digits, such as lts2027, and not a built-in channel or a word "

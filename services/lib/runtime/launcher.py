@@ -30,7 +30,7 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import MAGIC_NUMBER, source_hash
 from types import CodeType, ModuleType
 
-TYPE_CHECKING = False
+TYPE_CHECKING = False  # Type checkers know this name, and it saves the import of `typing`.
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -43,6 +43,7 @@ _UNCHECKED_HASH = MAGIC_NUMBER + (1).to_bytes(4, "little")
 """The start of a .pyc file that need not be compared with its source (PEP 552)."""
 _PYC_HEADER_BYTES = 16
 _KNOWN_BEFORE_RUNNING = frozenset({"__class__", "__file__", "__name__", "__path__", "__spec__"})
+"""The attributes that a module has from its import, so that reading them need not run it."""
 _ALLOCATIONS_PER_COLLECTION = 200_000
 
 
@@ -108,6 +109,7 @@ class _Loader(SourceFileLoader):
         if type(package) is _UnusedModule and not (self._is_running or self._is_self_contained()):
             _run(package)
         with self._lock:
+            # Either this thread is inside the module's own code, or the module has run meanwhile.
             if self._is_running or type(module) is not _UnusedModule:
                 return
             self._is_running = True
@@ -135,6 +137,8 @@ class _UnusedModule(ModuleType):
         return ModuleType.__getattribute__(self, name)
 
     def __setattr__(self, name: str, value: object) -> None:
+        # The module runs first, or it would overwrite the value later. But importing a submodule
+        # sets an attribute of its package, and that does not count as a use.
         is_submodule = isinstance(value, ModuleType) and value.__name__ == f"{self.__name__}.{name}"
         if not is_submodule:
             _run(self)
@@ -146,6 +150,8 @@ def _run(module: ModuleType) -> None:
 
 
 class _Finder:
+    """Finds a module by its .pyc file, or else as usual, and gives it a `_Loader`."""
+
     @staticmethod
     def find_spec(
         name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -180,7 +186,7 @@ def _precompiled(name: str, directory: str) -> ModuleSpec | None:
 def main() -> None:
     """Run the module that the first argument names, as `python -m` would."""
     gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
-    atexit.register(gc.freeze)
+    atexit.register(gc.freeze)  # The final collection skips frozen objects.
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder)
     del sys.argv[0]
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)

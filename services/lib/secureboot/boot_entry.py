@@ -9,9 +9,11 @@ from uuid import UUID
 from services.lib.secureboot.firmware import GLOBAL, Firmware
 
 _ACTIVE = 1
+"""The attribute LOAD_OPTION_ACTIVE, without which the firmware skips an entry."""
 _MEDIA, _HARD_DRIVE, _FILE_PATH = 4, 1, 4
 """The type of a node in a device path, and the two subtypes that are used here."""
 _GPT = 2
+"""The code both for a GPT as the kind of table and for a GUID as the kind of signature."""
 _END = b"\x7f\xff\x04\0"
 """The node that ends a device path."""
 

@@ -71,6 +71,7 @@ def running_uki(esp: Path, cmdline: bytes) -> Path | None:
     for uki in sorted(esp.glob(f"{boot_files.UKIS}/*.efi")):
         with contextlib.suppress(ValueError, KeyError), uki.open("rb") as image:
             own = pe.sections(image)[".cmdline"].read(image).strip(b"\0\n ")
+            # Add-ons may add arguments. The spaces keep the last word from matching a longer one.
             if own and own + b" " in cmdline.strip() + b" ":
                 return uki
     return None
@@ -106,8 +107,9 @@ def replace_file(path: Path, data: bytes) -> None:
     """Replace a file on FAT, so that a power failure leaves the old content or the new one.
 
     A rename onto a file only rewrites that file's directory entry, which is within one sector. The
-    old file stays open, so that its clusters are not freed before that. The directory is synced
-    first, so that the draft's entry is gone before another entry has its clusters.
+    entry reaches the disk when the renamed file is synced. The old file stays open until then, so
+    that its clusters are not freed while the entry points to them. The directory is synced before
+    the file, so that the draft's entry is gone and no two entries share the new clusters.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = path.with_name(f"{hashlib.sha256(data).hexdigest()[:8]}.new")

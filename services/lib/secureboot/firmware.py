@@ -22,7 +22,10 @@ State = Literal["on", "off", "setup", "unsupported"]
 
 _DIRECTORY = "sys/firmware/efi/efivars"
 _STORED = struct.pack("<I", 7)
-"""The attributes of a variable that is non-volatile, and visible before and after the boot."""
+"""The attributes of a variable that is non-volatile, and visible before and after the boot.
+
+In efivarfs, every file has four bytes of attributes in front of the value.
+"""
 _FS_IOC_SETFLAGS = 0x40086602
 
 
@@ -93,7 +96,8 @@ class Firmware(NamedTuple):
         """Set a variable, or delete it if the value is empty. Raises OSError."""
         path = self._path(name, vendor)
         if path.exists():
-            # efivarfs makes most variables immutable. If that stays, the change reports it.
+            # Clear the immutable flag, which efivarfs sets on most variables. If that fails, the
+            # write or the deletion below raises the error.
             with path.open("rb") as file, contextlib.suppress(OSError):
                 fcntl.ioctl(file, _FS_IOC_SETFLAGS, bytes(8))
         if not value:

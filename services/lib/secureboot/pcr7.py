@@ -31,6 +31,7 @@ ALLOW: Final = "sudo strakectl encryption allow-change"
 
 _CREDENTIAL_IV_SIZE_AT = 24
 _CREDENTIAL_IV_AT = 32
+"""Offsets in the header of an encrypted credential of systemd-creds."""
 
 
 class ConsentError(StrakeError):
@@ -151,7 +152,10 @@ def write(root: Path, consent: Consent) -> None:
 
 
 def extend_consent(root: Path) -> None:
-    """Make a consent from the last boot last until the next one, because it is used only now."""
+    """Renew a consent from the previous boot, so that it also holds for the next one.
+
+    This is for a change that provisioning makes only now, one boot after the owner allowed it.
+    """
     if read(root):
         with locked(root):
             if consent := read(root):
@@ -165,6 +169,8 @@ def _needs(device: Path) -> bool:
         clevis_tokens = luks.tokens(device, "clevis")
     except StrakeError:  # It is not attached, or is not LUKS2.
         return False
+    # Each token of systemd is a key slot of its own, so one without PCR 7 is enough to unlock. With
+    # Clevis, any share that depends on PCR 7 counts, whatever the threshold.
     if bindings:
         return all(PCR in binding.pcrs for binding in bindings)
     try:
@@ -178,6 +184,7 @@ def _masks(header: str) -> Iterator[int]:
     """Yield the PCRs, as bit masks, of the TPM's shares in the header of a Clevis JWE."""
     config = json.loads(base64.urlsafe_b64decode(header + "=="))["clevis"]
     pin = config[config["pin"]]
+    # The pin `sss` splits the key into shares. Each is a JWE, whose header ends at its first dot.
     for share in pin.get("jwe", ()):
         yield from _masks(share.partition(".")[0])
     if "credential" in pin:  # of systemd-creds, in which the mask follows the IV

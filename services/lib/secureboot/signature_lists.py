@@ -9,7 +9,9 @@ from typing import NamedTuple
 _X509 = bytes.fromhex("a159c0a5e494a74a87b5ab155c2bf072")
 _SHA256 = bytes.fromhex("2616c4c14c509240aca941f936934328")
 _HEADER = struct.Struct("<16sIII")
+"""The GUID of a list's kind, and the sizes of the list, of an extra header and of each entry."""
 _OWNER_BYTES = 16
+"""Each entry starts with the GUID of its owner."""
 _TIME_BYTES = 16
 
 
@@ -50,5 +52,6 @@ def parse(data: bytes) -> Database:
 
 def parse_signed(update: bytes) -> Database:
     """Return the entries of a signed update, such as the file `db.auth`."""
+    # A timestamp and a signature precede the lists. The signature starts with its own length.
     signature_bytes = int.from_bytes(update[_TIME_BYTES : _TIME_BYTES + 4], "little")
     return parse(update[_TIME_BYTES + signature_bytes :])

@@ -25,10 +25,13 @@ _DIRECTORIES_AT = {_PE32: 96, _PE32_PLUS: 112}
 _CHECKSUM_BYTES = 4
 _DIRECTORY_BYTES = 8
 _CERTIFICATE_ENTRY = 4
+"""The index of the data directory that gives the offset and size of the certificate table."""
 _ENTRY_HEADER_BYTES = 8
+"""The header of a signature in that table. It starts with the size of both together."""
 _MAX_TABLE_BYTES = 1 << 20
 _CHUNK = 1 << 20
 _CERTIFICATES_TAG = 0xA0
+"""The DER tag of the field `certificates` in the SignedData of PKCS#7."""
 _ISSUER = slice(2, 3)
 _SUBJECT = slice(4, 5)
 """Fields of `der.certificate_fields`. They are slices, because a damaged certificate has fewer."""

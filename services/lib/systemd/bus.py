@@ -1,7 +1,7 @@
 """Call a method of systemd's D-Bus interface, org.freedesktop.systemd1(5).
 
-`call` blocks. `manager` sends the same messages from an asyncio loop, which takes a command longer
-to import than to make its call.
+`call` blocks. It is for short commands, for which importing asyncio would take longer than the
+call itself. The module `manager` sends the same messages from an asyncio loop.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ def call(member: str, signature: str, *values: object) -> tuple[Any, ...]:
     try:
         with _lock:
             if _connection:
-                with suppress(ConnectionError):  # The bus has been restarted.
+                # If the bus has been restarted, this fails, and the next send connects anew.
+                with suppress(ConnectionError):
                     return values_of(_send(request))
             return values_of(_send(request))
     except CONNECTION_ERRORS as error:

@@ -6,6 +6,7 @@ import re
 
 _CONTROLS = "[\x00-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]"
 _TERMINAL_CODES = r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
+"""An escape sequence such as that of a colour, or a control character other than the tab."""
 _EXCERPT_LENGTH = 80
 
 
@@ -36,7 +37,8 @@ def excerpt(text: str) -> str:
 def blank_controls(text: str) -> str:
     """Put spaces in place of control characters, and of what UTF-8 or XML cannot encode.
 
-    Use it for values that are stored. It keeps no-break spaces, joiners and new characters.
+    Use it for values that are stored. Unlike `replace_unprintable`, it keeps no-break spaces,
+    joiners, and characters that Python's Unicode tables do not know yet.
     """
     return text if text.isprintable() else re.sub(_CONTROLS, " ", text)
 

@@ -23,7 +23,9 @@ _LOGIN_BEFORE_CLEAR_HOST = r"[^/?#]*@(?=(?:localhost|[\w-]+[.:][\w.:-]+|\[[^\]]*
 _AT_SIGN = r"@(?!sha256:)"
 """The @ before an image's digest does not end a login."""
 _AFTER_SCHEME = r"(?<=://)(?:(?!://)\S)+"
+"""The rest of a URL in a text: up to whitespace, or to the `://` of the next URL."""
 _PLACE_AND_QUERY = r'(://[^\s?]*)(\?[^\s"]*)?'
+"""A URL in a text, from its `://`. The *place* is all that comes before the query."""
 _PUNCTUATION = "'`)]}:,;.\\"
 
 
@@ -92,6 +94,7 @@ def _login_length(rest: str) -> int:
     """Return the length of the longest login, with its @, that can follow a URL's scheme."""
     if "@" not in rest or re.match(_HOST, rest):
         return 0
+    # A ? before the first @ may be part of the password, so only a later one starts the query.
     query_at = rest.find("?", rest.index("@"))
     before_query = rest if query_at < 0 else rest[:query_at]
     return max((match.end() for match in re.finditer(_AT_SIGN, before_query)), default=0)

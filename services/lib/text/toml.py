@@ -52,6 +52,7 @@ def parse(text: str, name: str, error: type[StrakeError] = textfile.TextError) -
     """
     text = textfile.normalize(text)
     try:
+        # With a final newline, an error in the last line has a position, not "at end of document".
         document = tomllib.loads(f"{text}\n")
     except ValueError as cause:
         raise error(f"{name}: {_explain(text, str(cause))}") from cause
@@ -62,6 +63,7 @@ def parse(text: str, name: str, error: type[StrakeError] = textfile.TextError) -
 
 def quote(text: str) -> str:
     """Return `text` as a TOML string literal."""
+    # A JSON string is valid TOML, except that TOML also requires an escape for DEL.
     return json.dumps(text, ensure_ascii=False).replace("\x7f", r"\u007F")
 
 

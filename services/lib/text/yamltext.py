@@ -39,9 +39,13 @@ _PLACEHOLDER = re.compile(
     r"\{\{.{0,200}?\}\}|\{%.{0,200}?%\}|%%?\w{2,}+%%?|\$\{\w++\}|@@?\w++@@?|<%.{0,200}?%>"
     r"|<\w[\w -]*+>|__[A-Z]\w{0,200}__"
 )
+"""The forms of common template tools: `{{ x }}`, `{% x %}`, `%X%`, `${X}`, `@X@`, `<% x %>`, `<x>`
+and `__X__`."""
 _PLACEHOLDER_RANGE = 4096
+"""The number of characters at the start of a text that are searched for a placeholder."""
 _TAB = "found a tab: indent with spaces"
 _QUOTED_CHARACTER = re.compile(r"found character '.*' that")
+"""PyYAML's own parser quotes the character in this message, and libyaml does not."""
 
 
 class YamlError(StrakeError):
@@ -328,6 +332,7 @@ class _ExpandingBuilder(_Builder):
 
 def _total(sizes: list[Size]) -> Size:
     """Return the size of a collection whose children have the given sizes."""
+    # The extra `Size()` counts the collection itself as one value.
     values, characters, lines, depths = zip(Size(), *sizes, strict=True)
     return Size(sum(values), sum(characters), sum(lines), max(depths) + 1)
 
@@ -362,7 +367,10 @@ def _merged(value: Node) -> Iterator[Entry]:
 
 
 def _with_merged(entries: list[Entry], merged: list[tuple[int, Entry]]) -> tuple[Entry, ...]:
-    """Insert merged entries at the position of their `<<`, unless the mapping defines the key."""
+    """Insert merged entries at the position of their `<<`, unless the mapping defines the key.
+
+    Each of `merged` comes with that position, as an index into `entries`.
+    """
     known = {entry.key for entry in entries}
     result = []
     start = 0

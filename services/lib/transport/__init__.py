@@ -18,6 +18,8 @@ Declare the gRPC methods, pass them to a `Server` along with an HTTP handler, an
     server = Server(table, http=handler)
     await server.listen("127.0.0.1", 2379, tls=TlsConfig("server.crt", "server.key"))
 
+A *tick* follows the reading of the sockets: it runs the batched handlers, and writes the output.
+
 The parts, from top to bottom:
 
     server                     accepts connections

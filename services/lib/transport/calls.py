@@ -88,6 +88,7 @@ class Route:
     )
 
     def __init__(self, content_type: bytes) -> None:
+        # `Router` sets these four. They may be missing if `error` is set.
         self.method: Method
         self.stats: MethodStats
         self.batch: Batch
@@ -101,7 +102,7 @@ class Route:
         self.response_headers: tuple[Field, ...] = self.base_headers
         """The response headers, including `grpc-encoding` if messages may be compressed."""
         self.has_default_headers = self.base_headers == RESPONSE_HEADERS
-        """Whether the response headers are the default ones, which the fast path requires."""
+        """Whether the response headers are the default ones, which `send_unary` requires."""
 
     def frame(self, payload: bytes) -> bytes:
         """Return a length-prefixed message, compressed if gzip is on and the payload is long."""

@@ -45,6 +45,7 @@ _PRIORITY_BYTES: Final = 5
 _MAX_CACHED_BLOCK = 2048
 _GRACEFUL = b"graceful"
 _KEEPALIVE = b"keepaliv"
+"""The payloads of the server's two kinds of PING, which must have eight bytes."""
 _TIMEOUT = b"grpc-timeout"
 """This field differs in every request, so it is left out of the routing cache's key."""
 
@@ -205,7 +206,8 @@ class Connection:
             kind = length_and_kind & 0xFF
             if self._partial is None:
                 if kind == DATA and flags == END_STREAM and length:
-                    # Fast path: a request's whole body in one frame.
+                    # Fast path: a request's whole body in one frame. A stream that is in `bodies`
+                    # has had an earlier frame.
                     stream = streams.get(sid)
                     if (
                         stream is not None
@@ -218,7 +220,8 @@ class Connection:
                         stream.received(buffer[payload_start:offset], ended=True)
                         continue
                 elif kind == HEADERS and flags == END_HEADERS and sid & 1:
-                    # Fast path: a new stream whose header block has been seen before.
+                    # Fast path: a new stream whose header block has been seen before. If there is
+                    # any chance that it must be refused or ignored, `_open` decides instead.
                     target = known_targets.get(buffer[payload_start:offset])
                     if (
                         target is not None
@@ -280,6 +283,7 @@ class Connection:
             self._count_control_frame()
         if stream is None:
             if self.windows.closed_locally(sid) or sid > self._accept_up_to:
+                # The peer may have sent this before it saw our RST_STREAM or GOAWAY.
                 self._count_control_frame()
                 return
             raise Http2StreamError(sid, ErrorCode.STREAM_CLOSED, "DATA on a closed stream")
@@ -287,7 +291,7 @@ class Connection:
             raise Http2StreamError(sid, ErrorCode.STREAM_CLOSED, "DATA after END_STREAM")
         self.windows.charge_stream(stream, len(payload), len(body), ended)
         if len(body) < len(payload):
-            self.windows.consumed(sid, len(payload) - len(body))
+            self.windows.consumed(sid, len(payload) - len(body))  # The padding.
         stream.received(body, ended)
 
     def _on_headers(self, flags: int, sid: int, payload: bytes) -> None:
@@ -331,7 +335,7 @@ class Connection:
         except HpackError as error:
             raise Http2ConnectionError(ErrorCode.COMPRESSION_ERROR, error.message) from None
         except HeaderListTooLarge as error:
-            self._targets_by_block.clear()
+            self._targets_by_block.clear()  # The block may have changed the HPACK table.
             self._last_sid = max(sid, self._last_sid)
             raise Http2StreamError(sid, ErrorCode.ENHANCE_YOUR_CALM, error.message) from None
         if self._decoder.table_changed:

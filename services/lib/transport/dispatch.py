@@ -119,6 +119,7 @@ class Dispatcher:
             link.flush()
 
     def _schedule_tick(self) -> None:
+        # During a read, `read` itself runs or schedules the tick when it ends.
         if not self._scheduled and not self._reading:
             self._scheduled = True
             self.loop.call_soon(self.tick)

@@ -25,10 +25,11 @@ PREFIX: Final = 5
 _TIMEOUT: Final = re.compile(rb"([0-9]{1,8})([HMSmun])\Z")
 _UNITS: Final = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _UNPRINTABLE: Final = re.compile(rb"[^ -$&-~]")
+"""A byte that is not printable ASCII, or is `%`."""
 _RESERVED: Final = frozenset(
     (b"content-type", b"te", b"user-agent", b"content-length", b"host", b"accept-encoding")
 )
-_GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
+_GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS  # Adding 16 makes zlib expect the gzip format.
 _GZIP_LEVEL: Final = 1
 
 

@@ -123,7 +123,7 @@ class Decoder:
                 if 0 < index <= STATIC_SIZE:
                     field = STATIC[index - 1]
                 elif 0 < index <= STATIC_SIZE + len(entries):
-                    field = entries[STATIC_SIZE - index]
+                    field = entries[STATIC_SIZE - index]  # Negative: the newest entry is last.
                 else:
                     raise HpackError(f"index {index} is not in the table")
             elif first & _LITERAL_TO_INDEX:

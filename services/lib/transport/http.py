@@ -36,6 +36,9 @@ class Body:
 
     With `messages`, each chunk is a WebSocket message. Such a body does not end while the
     connection is open, so `read` returns only the next message.
+
+    `future` creates the future on which a reader waits for more. `consumed` is told how many bytes
+    the handler has read, so that the connection can let the client send more.
     """
 
     __slots__ = (
@@ -307,6 +310,7 @@ def _error_response(error: Exception) -> HttpResponse:
 
 def check_header(name: str, value: str) -> None:
     """Raise ValueError if a name or value has a delimiter, which would allow header injection."""
+    # A name may start with a colon, as HTTP/2's pseudo-headers do.
     text = name + value
     if "\r" in text or "\n" in text or "\0" in text or ":" in name[1:] or not name.isascii():
         raise ValueError(f"header {name!r} contains invalid characters")

@@ -100,6 +100,7 @@ def _origin_form(target: str) -> str:
 
 
 def _parse_fields(section: str, http10: bool, max_fields: int) -> Fields:
+    # The section ends with a blank line. That adds one to the count, and two items to the split.
     if section.count("\n") > max_fields + 1:
         raise HttpError(431, "")
     fields: list[tuple[str, str]] = []

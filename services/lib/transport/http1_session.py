@@ -75,8 +75,11 @@ class Http1Session:
         self._body = self._no_body
         self._task: Task[None] | None = None
         self._owes_continue = False
+        """Whether the client waits for `100 Continue`. It is sent when the handler first reads."""
         self._streaming = False
+        """Whether a response that is a stream or a tunnel has begun."""
         self._advancing = False
+        """Whether `_advance` is running, and so will go on to the next request by itself."""
 
         self._out: list[bytes] = []
         self._queued = 0
@@ -91,6 +94,7 @@ class Http1Session:
         """Process bytes from the peer."""
         if self.closed:
             return
+        # Only input after a complete head restarts the idle timeout, so a head cannot trickle in.
         if self._head is not None:
             self._active_at = now
         self._incomplete_bytes += len(data)
@@ -258,6 +262,7 @@ class Http1Session:
 
     def _on_task_done(self, task: Task[None]) -> None:
         """Close the connection if the task ended before its response did."""
+        # A task that has got as far as its response, or its stream's end, is no longer `_task`.
         if handler_error(task) is not None or task is self._task:
             self._close()
 
@@ -272,7 +277,7 @@ class Http1Session:
         if not keep_alive or self._parser.in_body:
             self._close()
         elif not self._advancing and (self._parser.buffered or self._input_ended):
-            self._blocked = True
+            self._blocked = True  # `_resume` goes on with the remaining input after the next write.
         self._wake()
 
     def _reject(self, error: HttpError | None) -> None:
@@ -370,7 +375,7 @@ class Http1Session:
             writer.set_result(None)
         self._advance()
         if not self._blocked:
-            self._wake()
+            self._wake()  # The socket layer resumes reading if it had paused.
 
 
 def _connection_line(version: str, keep_alive: bool) -> str:

@@ -37,6 +37,7 @@ class HttpExchange(Stream):
         self._headers_sent = False
         self._buffered = 0
         self._task: Task[None] | None = None
+        """The task that `aborted` cancels. It is cleared before the end of the response is sent."""
         self._writers: list[Future[None]] = []
 
     def opened(self, ended: bool) -> None:

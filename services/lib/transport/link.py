@@ -51,6 +51,7 @@ class Link(asyncio.Protocol):
         self._address = ""
         self._first_bytes = b""
         self._feed: Callable[[bytes, float], None] = self._sniff
+        """Where input goes: first to `_sniff`, and then to `_decrypt` or to the session."""
         self._opened = self._dispatcher.loop.time()
         self._stalled_since: float | None = None
         self._paused = False
@@ -59,6 +60,7 @@ class Link(asyncio.Protocol):
         self._linger_until: float | None = None
         self._incomplete_bytes = 0
         self._distrusted_since: float | None = None
+        """When the link noticed that a CA was removed, so that the client must connect again."""
 
     # --- asyncio.Protocol callbacks
 

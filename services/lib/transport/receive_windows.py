@@ -117,6 +117,7 @@ class ReceiveWindows:
 
     def consumed(self, sid: int, size: int) -> None:
         """Return `size` consumed bytes to a stream's window. Small updates are coalesced."""
+        # An extra grant has returned that part of the window in advance.
         size -= self._release(sid)
         body = self.bodies.get(sid)
         if body is None:

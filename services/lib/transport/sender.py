@@ -125,6 +125,8 @@ class Sender:
         length = len(payload)
         size = length + 5  # With gRPC's message prefix.
         sid = stream.sid
+        # The fast path needs the message to fit one frame and both windows. Only a stream that is
+        # not in `_flows` is sure to have the initial window and nothing queued.
         if (
             size > self._max_frame_size
             or size > self._window
@@ -336,6 +338,7 @@ class Sender:
         """Send queued frames round-robin, up to `Limits.write_chunk` bytes per write."""
         ready = self._ready
         while ready and self._socket_ready and self._pumped < self._limits.write_chunk:
+            # Only data needs the connection's window. Trailers and END_STREAM do not.
             if self._window <= 0 and ready[0].size:
                 return
             flow = ready.popleft()
@@ -350,7 +353,7 @@ class Sender:
         if isinstance(item, memoryview):
             size = min(len(item), self._sendable(flow))
             if size <= 0:
-                return
+                return  # The stream's window is used up. `_grow` schedules the stream again.
             self._pumped += size
             self.queued -= size
             flow.size -= size

@@ -45,8 +45,11 @@ class StreamCall(Call):
         super().__init__(context, sid, target)
         self._assembler = self._new_assembler()
         self._inbox: deque[tuple[bytes, int]] = deque()
+        """The messages that the handler has not read yet, each with its size on the wire."""
         self._buffered = 0
+        """The number of bytes that was last reported to flow control."""
         self._queued = 0
+        """The sum of the sizes in `_inbox`."""
         self._headers_sent = False
         self._reader: Future[None] | None = None
         self._writers: list[Future[None]] = []
@@ -208,13 +211,14 @@ class StreamCall(Call):
             result = await method.handler(self)
         if method.kind.one_response and self.active:
             self.write(result)
-        self._task = None
+        self._task = None  # Otherwise `finish` would cancel this very task.
         self.finish()
 
     async def _single_request(self) -> Any:
         request = await self.receive()
         if request is None:
             raise GrpcError(Status.INTERNAL, "cardinality violation: no request message")
+        # Only a unary call waits for the end of the request. A server stream starts at once.
         if self.route.method.kind.one_response and await self.receive() is not None:
             text = "cardinality violation: more than one request message"
             raise GrpcError(Status.INTERNAL, text)

@@ -230,7 +230,7 @@ class TlsLayer:
         try:
             self._object.unwrap()
         except ssl.SSLError:
-            return
+            return  # `unwrap` also wants the peer's close_notify, which is not waited for.
 
     @property
     def certificate(self) -> Mapping[str, Any]:
