@@ -20,6 +20,7 @@ START_TIMEOUT_S = 900.0
 MAX_AMOUNT = 1 << 63
 """The bound of every amount and count that a machine reports."""
 _MIN_CPU = 1e-6
+"""The smallest amount of CPU, other than 0, that a machine may report."""
 
 
 class JobState(StrEnum):
@@ -87,7 +88,7 @@ class Health(StrEnum):
 NEVER_RAN = (Outcome.REFUSED, Outcome.NOT_STARTED)
 """The outcomes about which systemd's status and the unit's journal say nothing."""
 CANNOT_STOP = "it cannot be stopped"
-"""How the cause of a failed stop begins. Released agents send these words, so they must stay."""
+"""How the cause of a failed stop begins. Older agents send these words, so they must stay."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,4 +43,4 @@ class TaskScope(Generic[T]):
                 await asyncio.wait((task, end), return_when=asyncio.FIRST_COMPLETED)
                 if task.done():
                     task.result()  # Raises if the work failed.
-                    await end
+                    await end  # Work that has finished is not repeated in the same period.

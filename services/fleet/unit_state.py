@@ -7,7 +7,8 @@ Different versions of fleetd share the registry. Version 1 rejects a state that 
 at its top level, so every newer field is a *detail*, which is stored in the object `used.details`.
 The API sends details at the top level. Both formats omit a detail that has its default value.
 
-A worker writes its own states, so decoding validates them. It ignores unknown keys.
+Each machine writes its own states and is not trusted, so decoding validates them. It ignores
+unknown keys.
 """
 
 from __future__ import annotations

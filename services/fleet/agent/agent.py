@@ -300,7 +300,10 @@ class Agent:
         return revision, await self._loss_guard.announce(self._units.local, self._lease)
 
     async def _keep_alive(self) -> None:
-        """Renew the lease after a third of its TTL, or when the machine's properties change."""
+        """Renew the lease after a third of its TTL, or when the machine's properties change.
+
+        Raises StoreError once `_renew` has had to take a new lease, so that the agent reconnects.
+        """
         lease = self._lease
         loop = asyncio.get_running_loop()
         while lease == self._lease:
@@ -319,7 +322,10 @@ class Agent:
         return replace(self._machine(), kept=tuple(sorted(self._loss_guard.kept)))
 
     async def _renew(self, register: bool = False) -> None:
-        """Renew the lease. If it has expired, obtain a new lease and register the machine again."""
+        """Renew the lease. If it has expired, obtain a new lease and register the machine again.
+
+        The machine is also registered if `register` is set or its properties have changed.
+        """
         sent_at = now()
         machine = self._describe()
         alive = self._lease and await self._store.renew(self._lease)
@@ -403,6 +409,7 @@ class Agent:
         self._busy.update(plan.steps)
         for name, steps in plan.steps.items():
             group.create_task(self._run_steps(name, steps), name=f"fleet-{name}")
+        # Leave out the releases that are done, but that the watch has not confirmed yet.
         releases = plan.releases.items() - self._released.items()
         if (plan.reports or releases) and not self._reporting:
             self._reporting = True

@@ -50,7 +50,8 @@ class Assignments:
 
     async def _watch(self, revision: int) -> None:
         async for items in self._store.watch(self._prefix, revision + 1):
-            # A live machine is asked to release a unit. A deletion may mean a lost registry.
+            # The engine takes a unit from a live machine by making its assignment inactive. If one
+            # is deleted without that, the registry may have been lost, so reconnect and verify it.
             if any(item.value is None and self._is_wanted(item) for item in items):
                 raise StoreError("an assignment has been deleted without notice")
             self._update(items)
@@ -77,7 +78,7 @@ class Assignments:
         if item.value is None:
             return
         assignment = changes.decode_assignment(item.value)
-        unit = before.unit if before else Unit(name, "")
+        unit = before.unit if before else Unit(name, "")  # Empty until `_fetch_units` reads it.
         reason = changes.load(item.value).get("reason", "")
         self.by_name[name] = AssignedUnit(unit, assignment, item.revision, reason)
         if assignment.desired is not JobState.INACTIVE and unit.hash != assignment.hash:

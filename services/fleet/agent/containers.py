@@ -34,7 +34,10 @@ _STOP_POST = (
     f"ExecStopPost=-+/usr/bin/env -i PATH={_PATH} /bin/sh -c '[ ! -e {{marker}} ] ||"
     f' {{engine}} ps --quiet --filter "label={LABEL}=$$0" | xargs -r {{engine}} stop\' %n\n'
 )
-"""Stops the containers with the unit's label, if `marker` shows that the engine is in use."""
+"""Stops the containers with the unit's label, if `marker` shows that the engine is in use.
+
+`-+` makes systemd ignore a failure and run it as root. `$$0` is the shell's `$0`: the unit's name.
+"""
 
 
 class ContainerError(StrakeError):
@@ -131,6 +134,7 @@ class Containers:
 
     def _engines(self) -> Iterator[Engine]:
         """Yield the engines that may have running containers. This starts none of them."""
+        # podman's runtimes, crun and runc, keep a directory under /run for each container.
         if any(self._run.glob("crun/*")) or any(self._run.glob("runc/*")):
             yield Engine("podman")
         rootless = self._run.glob("user/[1-9]*/crun/*")  # /run/user/UID/crun/CONTAINER
@@ -225,7 +229,10 @@ def _owned(unit: Unit, containers: Sequence[Container]) -> list[Container]:
 
 
 def _monitored_processes(unit: str) -> Iterator[int]:
-    """Yield the first process of each container that a conmon process of `unit` monitors."""
+    """Yield the first process of each of a unit's podman containers.
+
+    That is the child of conmon, podman's monitor, which has the unit's name in its environment.
+    """
     variable = f"{LABEL}={unit}".encode()
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):

@@ -54,6 +54,7 @@ class RegistryLossGuard:
         self._count = remembered.get("count", 0)
         self.kept: set[str] = set(remembered.get("kept", ()))
         self._announced = set(self.kept)
+        """The units that may have an announcement, the key `kept/UNIT/MACHINE`, in the registry."""
         self._settled_at = 0.0
         self._stale = asyncio.Event()
         """Set when the marker has to be advanced."""
@@ -76,8 +77,9 @@ class RegistryLossGuard:
                 return True
             known = False
         elif not local or assigned:
+            # No marker is remembered, but nothing runs here, or the registry knows this machine.
             known = True
-        else:  # Units without a marker were loaded by an older fleetd.
+        else:  # An older fleetd loaded the units. Trust the registry unless it has no units at all.
             stored_units, _ = await self._store.read("units/")
             known = bool(stored_units)
         if not known:
@@ -104,7 +106,10 @@ class RegistryLossGuard:
         return not kept_copies
 
     async def announce(self, local: Mapping[str, LocalUnit], lease: int) -> int:
-        """Publish the kept units, with all that is needed to submit them. Return the revision."""
+        """Publish the kept units, with all that is needed to submit them.
+
+        Return a revision that is not older than the announcements, or 0 if there are none.
+        """
         self._announced |= self.kept
         puts = []
         for name in sorted(self.kept & local.keys()):

@@ -33,6 +33,8 @@ printf "CONTAINERS_CONF_OVERRIDE='%s'\\n" "$file.conf" >"$file"
 """Takes the file to write, the image, a prefix for volume names, and the paths already mounted.
 
 It writes the mounts to `FILE.conf`, and an environment variable that points podman at it to `FILE`.
+The loop skips empty lines and the mounted paths. The volume for `/var/db` is named `PREFIX-var-db`.
+If no path is left, `FILE` is removed.
 """
 
 

@@ -46,6 +46,7 @@ _EXIT_STATUSES = {
 }
 """The statuses with which systemd fails before it executes a program; see systemd.exec(5)."""
 _CLD_EXITED = 1
+"""The code of waitid(2) for a program that has exited, and was not killed by a signal."""
 
 
 @dataclass(slots=True)
@@ -63,6 +64,7 @@ class RunHistory:
     _active: str = ""
     _sub: str = ""
     _skipped_by: str = ""
+    """The condition that has failed or is being checked. It is cleared once the program starts."""
     _job: str | None = ""
     """The path of fleet's start job, or None until systemd has returned it."""
     _early: list[JobEnded] = field(default_factory=list)
@@ -115,6 +117,7 @@ class RunHistory:
         if self._job is None:
             self._early.append(ended)
         elif ended.job != self._job:
+            # The job is someone else's. If it has left the unit down, it was a stop.
             # A stop leaves a unit failed if its program then exits with an error, as containers do.
             failed_to_stop = self._active == "failed" and ended.result == "done"
             if self.was_up and (self._active == "inactive" or failed_to_stop):
@@ -184,6 +187,7 @@ def failed_command(setting: str, commands: Sequence[Sequence[Any]]) -> str:
 
 def failure(result: str, command: str) -> str:
     """Describe a unit's `Result` property. `command` is the text from `failed_command`."""
+    # A result in `_RESULTS` explains why the command ended. The start limit is only a consequence.
     if command and (result not in _RESULTS or result == "start-limit-hit"):
         return command
     return "" if result == "success" else _RESULTS.get(result, f"it failed with result {result}")

@@ -59,7 +59,7 @@ class Ownership:
         if other is None or await self._uses_our_file(name):
             return ""
         if await self._is_running(name) and await self._started_before(name, other):
-            return ""
+            return ""  # What runs is still fleet's unit, as the other file came later.
         return _taken(name, other)
 
     async def overridden(self, name: str) -> str:

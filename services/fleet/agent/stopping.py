@@ -103,6 +103,8 @@ class Stopper:
             log.warning("%s: %s", unit.name, error)
 
     async def _kill_before(self, unit: Unit, deadline: float | None) -> None:
+        """Kill the unit `margin` before `deadline`, or without one before the lease expires."""
+
         def time_left() -> float:
             end = self._files.lease if deadline is None else deadline
             return end - self._margin - now()
@@ -115,7 +117,7 @@ class Stopper:
             while (seconds := time_left()) > 0:
                 await asyncio.sleep(min(seconds, _POLL_S))
             kill_processes(processes | self._containers.listed_processes(unit))
-            await asyncio.sleep(self._margin / 10)
+            await asyncio.sleep(self._margin / 10)  # Let the other units' killers get this far.
             await self._keep_killing(unit)
 
     async def _keep_killing(self, unit: Unit) -> None:

@@ -112,7 +112,7 @@ class UnitFiles:
             path.unlink(missing_ok=True)
 
     def remove(self, name: str) -> None:
-        """Remove everything that was installed or recorded for a unit."""
+        """Remove everything that was installed or recorded for a unit, except its variables."""
         self._unlink(name, self._all_links(name))
         with suppress(OSError):
             for path in (self._links / f"{name}.d").glob("zz-fleet*.conf"):

@@ -2,6 +2,9 @@
 
 A D-Bus signal about a unit queues a refresh. A refresh reads the unit's status from systemd, finds
 the cause of any problem, and publishes the result in `local`, from which the agent reports it.
+
+A unit is *displaced* if a unit of the machine itself has its name. systemd's status is then about
+that other unit, and is not reported. A unit whose file could not be installed is treated alike.
 """
 
 from __future__ import annotations
@@ -235,8 +238,8 @@ class UnitStates:
         run.was_up |= status.active == "active"
         run.settle(status, now())
         active, sub, outcome, cause = _as_reported(entry, status, displaced)
-        published = self.local.get(unit.name)
-        before = published.state if published else None
+        previous = self.local.get(unit.name)
+        before = previous.state if previous else None
         follows_image = unit.requirements.data is Data.AS_IMAGE
         state = UnitState(
             name=unit.name,
@@ -266,7 +269,7 @@ class UnitStates:
             is_job=entry.is_job and not entry.stopping,
         )
         self._save(entry)
-        if local != published:
+        if local != previous:
             self.local[unit.name] = local
             self.changed(entry, before)
 

@@ -21,7 +21,10 @@ _LISTEN = "0A"
 
 
 def quantize(value: float, reported: float, step: float) -> float:
-    """Round `value` to a multiple of `step`, or keep `reported` if the change is too small."""
+    """Round `value` to a multiple of `step`, or keep `reported` if the change is too small.
+
+    A value below half a step always becomes 0, so that an idle unit does not stay at one step.
+    """
     if value >= step / 2 and abs(value - reported) < max(step, _TOLERANCE * reported):
         return reported
     return round(value / step) * step
