@@ -39,9 +39,11 @@ class Patterns:
 
     def __init__(self) -> None:
         self._users: dict[str, set[str]] = {}
+        """The names of the units that list each glob, which are called its users."""
         self._patterns: dict[str, set[str]] = {"": set()}
-        """Keyed by the result of `_stem`."""
+        """The globs by template. `web@*` has the key "web", and `w*` has the empty key."""
         self._names: dict[str, set[str]] = {"": set()}
+        """The unit names by template. Those without an `@` have the empty key."""
 
     def add_name(self, name: str) -> tuple[str, ...]:
         """Add a unit name and return the sorted globs that match it."""

@@ -83,7 +83,7 @@ def _advance_move(scheduler: Scheduler, planned: PlannedMove) -> bool:
         return True
     if job.holder is not source or not job.is_placed:  # It has moved, or has lost its machine.
         return False
-    if job.failed_moves:  # It has come back.
+    if job.failed_moves:  # Its move has failed, and it is back on its source.
         return False
     move = moves.plan(cluster, job, source, cluster.host(planned.target))
     if isinstance(move, str):  # The move has become impossible.
@@ -121,10 +121,8 @@ class _Planner:
 
     def _separate_instances(self, movable: list[tuple[MachineRecord, Job]]) -> None:
         for host, job in movable:
-            if parting := separating_move(self._cluster, job):
-                self._add(
-                    job, parting, f"the machine has {host.instances_of(job)} of its instances"
-                )
+            if move := separating_move(self._cluster, job):
+                self._add(job, move, f"the machine has {host.instances_of(job)} of its instances")
 
     def _even_out_counts(self, movable: list[tuple[MachineRecord, Job]]) -> None:
         before = dict(self._counts)

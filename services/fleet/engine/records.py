@@ -48,6 +48,7 @@ class SchedulingClass:
     pack: bool = False
     """Whether the unit prefers the most loaded machine (bin packing) to the least loaded one."""
     needs_variables: bool = False
+    """Whether the unit has variables. A fleetd that reports no `version` cannot provide them."""
     apart_from: str = ""
     """The template whose instances would share a volume with the unit, or ""."""
     avoids_full_disks: bool = False
@@ -73,6 +74,7 @@ class MachineRecord:
     """A machine, with its assigned units and their total resource use."""
 
     index: int
+    """The host's number in the `MachineIndex`."""
     machine: FleetMachine
     alive: bool = False
     jobs: dict[str, Resources] = field(default_factory=dict)
@@ -81,6 +83,7 @@ class MachineRecord:
     memory: int = 0
     disk: int = 0
     declared_cpu: float = 0.0
+    """What the units have requested. `cpu` also counts their measured use beyond that."""
     declared_memory: int = 0
     load: int = 0
     matched: dict[str, int] = field(default_factory=dict)
@@ -253,7 +256,7 @@ class Job:
     def is_running_on(self, host: MachineRecord) -> bool:
         """Return whether the unit has processes on a machine, even if fleet did not start it."""
         state = self.states.get(host.machine.id)
-        if state is None or state.sub == "exited":
+        if state is None or state.sub == "exited":  # `RemainAfterExit=` keeps such a unit active.
             return False
         return state.active in UP or state.active == "activating"
 

@@ -151,6 +151,7 @@ class Scheduler:
         else:
             self._update_job(job, unit)
         self.queue.append(job)
+        # A unit that lost against this one in a mutual `Replaces=` waits under this one's name.
         if blocked := self.cluster.pending.get(unit.name):
             self.enqueue(blocked)
         self.enqueue_successors(job)
@@ -170,6 +171,7 @@ class Scheduler:
         job.gone = False
 
     def give_up_lost_data(self, job: Job) -> None:
+        """Forget the unit's *home*, the machine that has its data, if that is down (rule 8)."""
         home = self.cluster.homes.get(job.unit.name)
         if home is not None and not home.alive:
             self.cluster.set_home(job, None)
@@ -279,7 +281,9 @@ class Scheduler:
         """Record where a unit's data is, once the unit has run there."""
         data = job.unit.requirements.data
         if data is Data.AS_IMAGE and state.has_volumes is None:
-            return  # A machine that has rolled back to an older release still has the volumes.
+            # The machine has not said whether the unit's image has volumes, so the record stays. A
+            # machine that has rolled back to an older release never says so, but still has them.
+            return
         if state.active in UP or state.outcome is Outcome.FINISHED:
             has_data = data is Data.LOCAL or (data is Data.AS_IMAGE and state.has_volumes)
             self.cluster.set_home(job, host if has_data else None)
@@ -348,9 +352,12 @@ class Scheduler:
         machine_id = host.machine.id
         assignment = job.assignments.get(machine_id)
         if assignment is None or assignment.desired is JobState.INACTIVE:
+            # The holder is releasing the unit, and may be waiting for a run to finish first. That
+            # wait is cut short if fleet has started the unit (`since`), and it is now to be only
+            # loaded, which means that an operator has stopped it.
             state = job.states.get(machine_id)
             if state and state.since and job.unit.desired is JobState.LOADED:
-                self.unassign(job, host, "it was stopped")  # A running job need not finish.
+                self.unassign(job, host, "it was stopped")
             return  # Reconciled again once the machine has released the unit.
         if job.source is host:  # It has returned, which ends its move.
             self.cluster.set_source(job, None)
@@ -403,6 +410,11 @@ class Scheduler:
         return True
 
     def _is_handed_over(self, job: Job, host: MachineRecord, move: Move) -> bool:
+        """Return whether an evicted unit leaves by `move`, with its group, or is simply removed.
+
+        It is simply removed, and scheduled afresh, if it would start first but is not serving, or
+        if it would stop first and follows another unit with `MachineOf=`.
+        """
         if job in move.starting_first:
             return job.is_serving(host)
         return not job.unit.requirements.machine_of
@@ -444,6 +456,7 @@ class Scheduler:
         move = moves.plan(self.cluster, job, host)
         if isinstance(move, str):
             return move
+        # Of the units that stop first, only followers that may run twice are taken along.
         for other in move.stopping_first:
             if other is job:
                 return "it must not run twice"

@@ -58,7 +58,10 @@ class ClusterState:
         self.homes: dict[str, MachineRecord] = {}
         """Maps a unit name to the host on which the unit has last run with local data."""
         self.unsaved_origins: dict[str, Origin] = {}
-        """The changes of `homes` and of `Job.source` that have yet to be stored, by unit name."""
+        """The changed origins that have yet to be stored, by unit name.
+
+        An `Origin` has a unit's entry in `homes` and its `Job.source`, for later leaders.
+        """
         self.goals: dict[str, Goal] = {}
         """The updates and rebalancings, by ID."""
         self.drained: dict[str, MachineRecord] = {}
@@ -66,7 +69,10 @@ class ClusterState:
         self.updating: dict[str, UnitUpdate] = {}
         """The units that an update is replacing or restoring now."""
         self.decided: dict[str, tuple[int, object]] = {}
-        """The last decision about each goal and each drained machine, so that none is repeated."""
+        """The last decision about each goal and each drained machine, so that none is repeated.
+
+        A value is the goal's revision at that time, or 0 for a drain, and the decision.
+        """
         self.new_deadlines: list[DeadlinePassed] = []
         """Events that the caller of `step` must remove and deliver after their `seconds`."""
         self._deadlines: dict[str, DeadlinePassed] = {}
@@ -266,6 +272,11 @@ class ClusterState:
     # Origins
 
     def has_local_data(self, job: Job) -> bool:
+        """Return whether a unit keeps data on its machine.
+
+        With `AS_IMAGE`, that is known only once a machine has reported volumes of the unit's image,
+        which puts the unit into `homes`.
+        """
         data = job.unit.requirements.data
         return data is Data.LOCAL or (data is Data.AS_IMAGE and job.unit.name in self.homes)
 
@@ -331,7 +342,9 @@ class ClusterState:
         self.index_updates()
 
     def is_overdue(self, subject: str, stage: object, seconds: float) -> bool:
-        """Return whether `subject`, a unit's name or a goal's ID, has been in `stage` for too long.
+        """Return whether `subject` has been in `stage` for too long.
+
+        `subject` is a unit's name, a goal's ID, or `GOAL_ID/NAME` for one unit of an update.
 
         The first call for a stage sets a deadline of `seconds`, and returns False. Calls return
         True once that deadline has been given to `pass_deadline`. Another stage starts a new

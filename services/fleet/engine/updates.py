@@ -51,6 +51,7 @@ from services.fleet.registry.feed import decode_unit
 
 _FITS_NO_MACHINE = "fits no machine"
 _PASSED = (Phase.UPDATED, Phase.OVERWRITTEN)
+"""The phases of a unit whose turn is over. If it has the old file again, it gets another turn."""
 _HAS_NEW_VERSION = (Phase.UPDATED, Phase.UNSCHEDULED, Phase.STILL_DOWN)
 
 
@@ -116,9 +117,13 @@ class _Updating:
         return self._begin(batch)
 
     def _late_instances(self) -> list[UnitUpdate]:
-        """Return a step for each instance that has been created from a file that is replaced."""
+        """Return a new step for each instance that has an old file, and no turn to come (rule 3).
+
+        For example, `api@3` is created from the old `api@.service` while `api@1` is being updated.
+        This applies only to `goal.templates`, the templates that are updated as a whole.
+        """
         steps = {unit.name: unit for unit in self._goal.units}
-        successors = {  # The new file, by the template and the hash of the file that it replaces.
+        new_files = {  # The new file, by the template and the hash of the file that it replaces.
             (template(unit.name), unit.at_request.hash): unit.new.contents
             for unit in self._goal.units
             if unit.at_request and template(unit.name) in self._goal.templates
@@ -128,7 +133,7 @@ class _Updating:
         for prefix, unit_type in sorted(types):
             for job in self._cluster.instances(f"{prefix}@.{unit_type}"):
                 step = steps.get(job.unit.name)
-                new_contents = successors.get((prefix, job.unit.hash))
+                new_contents = new_files.get((prefix, job.unit.hash))
                 is_outdated = new_contents not in (None, job.unit.contents) and not job.gone
                 if new_contents and is_outdated and (step is None or step.phase in _PASSED):
                     version = Version(new_contents, job.unit.desired)
@@ -142,13 +147,19 @@ class _Updating:
             return True
         if unit.at_request is None or unit.at_request.hash == job.unit.hash:
             return False
+        # The file has changed. That was done by hand unless it is the new or old file in some
+        # update of this template, such as one that ran while this update was waiting.
         updates = (goal for goal in self._cluster.goals.values() if isinstance(goal, Update))
         steps = (step for goal in updates for step in goal.units)
         siblings = (step for step in steps if template(step.name) == template(unit.name))
         return not any(_has_file(job, step.new) or _has_file(job, step.old) for step in siblings)
 
     def go_back(self, failed: UnitUpdate) -> GoalChange | None:
-        """Begin to restore the next instance of the template that has failed, or finish."""
+        """Begin to restore the next instance of the template that has failed, or finish.
+
+        An excused failure of that instance is cleared, or `Update.failed` would take it for the
+        cause of the rollback.
+        """
         for unit in reversed(self._goal.units):
             is_sibling = "@" in unit.name and template(unit.name) == template(failed.name)
             if is_sibling and unit.phase in _HAS_NEW_VERSION:
@@ -489,8 +500,8 @@ class _Updating:
         seconds = seconds or START_TIMEOUT_S
         # The time starts again whenever `stage` changes: at each step of the unit, on each new
         # machine, and at each batch of a global unit.
-        batches_left = len(job.rollout.remaining) if job.rollout else 0
-        stage = (unit.revision, job.holder, batches_left)
+        machines_left = len(job.rollout.remaining) if job.rollout else 0
+        stage = (unit.revision, job.holder, machines_left)
         if not self._cluster.is_overdue(f"{self._goal.id}/{unit.name}", stage, seconds):
             return None
         cause = f"it timed out after {seconds:g} s"
@@ -515,7 +526,10 @@ class _Updating:
         return GoalChange(replace(self._goal, units=tuple(units.values())))
 
     def _store(self, change: GoalChange, versions: list[tuple[UnitUpdate, Version]]) -> GoalChange:
-        """Add to a change that it gives units other versions."""
+        """Extend a change so that it also stores these versions of units.
+
+        The units count as `updating` at once, before the changed goal has been read back.
+        """
         units = []
         for unit, version in versions:
             self._cluster.updating[unit.name] = unit

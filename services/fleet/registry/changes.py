@@ -25,8 +25,9 @@ Different versions of fleetd share these keys, so they must not change. The JSON
 "alone" and "room" store the fields `contents`, `exclusive` and `capacity`. Decoders ignore
 unknown JSON keys.
 
-A worker writes its own keys under `machines/` and `states/`, so the decoders of those keys validate
-what they read.
+A *member* is a machine that may write all keys, and a *worker* is a less trusted one. A worker
+writes its own keys under `machines/` and `states/`, so the decoders of those validate what they
+read.
 
 A unit's holder changes in only four ways:
 

@@ -51,6 +51,8 @@ class Coalescer(Generic[Request, Result]):
 
     async def _run(self) -> None:
         """Process batches in a separate task, so that a cancelled caller affects no other."""
+        # A task that its last caller has given up is no longer `_task`. If it outlives its
+        # cancellation, it must leave later requests to its successor.
         while self._waiting and self._task is asyncio.current_task():
             batch = self._waiting
             self._waiting = []

@@ -10,7 +10,11 @@ from services.fleet.registry.store import StoreError
 
 
 class FencedClient(GatewayClient):
-    """Adds the comparison `still_leads` to every transaction that writes."""
+    """A `GatewayClient` that adds the comparison `still_leads` to every transaction that writes.
+
+    `still_leads` is the guard from `election.campaign` in etcd's JSON form. It holds only during
+    the leader's term.
+    """
 
     def __init__(
         self, config: GatewayConfig, current: Callable[[], Sequence[str]], still_leads: Json

@@ -42,6 +42,7 @@ class GatewayStore:
         return await batches.commit(changes, self._transact)
 
     async def _transact(self, changes: Sequence[Change]) -> bool:
+        # A guard that several changes share, such as the leader's, is sent only once.
         guards = {guard: None for change in changes for guard in change.guards}
         operations: list[Json] = []
         for change in changes:

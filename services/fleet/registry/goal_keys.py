@@ -45,6 +45,7 @@ ORIGINS = "origin/"
 LEADER = "engine"
 MOVER = "mover"
 MARKERS = (MOVER, "keeps-data")
+"""A leader that has not written both runs an older release; see `election.campaign`."""
 
 
 def new_id() -> str:

@@ -40,7 +40,7 @@ log = logging.getLogger("strake.fleet.registry")
 MAX_ATTEMPTS = 10
 """The number of compare-and-swap attempts before an update of a contended key fails."""
 _MAX_COALESCED_BYTES = 1 << 14
-"""Larger changes are committed on their own, because etcd may reject them."""
+"""Larger changes are committed alone. etcd may reject one, which would fail its whole batch."""
 
 Stored = tuple[Unit, int]
 """A unit and its modification revision."""
@@ -64,7 +64,8 @@ def _set_cordon(fields: dict[str, Any], cordoned: bool | None, drain: Drain | No
     if cordoned is not None:
         fields["cordoned"] = cordoned
     if drain is not None:
-        # A leader of base 2027-01-04 moves single writers unless it is told not to.
+        # Only a forced drain may move units away from their data. A leader of base 2027-01-04
+        # moves them in any drain, unless `keep_single_writers` is set.
         keeps_data = drain.keep_single_writers or not drain.force
         drain = replace(drain, keep_single_writers=keeps_data)
         fields |= {"cordoned": True, "drain": asdict(drain)}
@@ -207,6 +208,7 @@ class Registry:
         """Return the live machines, sorted by ID."""
         decoder = EventDecoder()
         by_id: dict[str, FleetMachine] = {}
+        # An override gives a second `MachineSet` for its machine, which replaces the first.
         for kind in ("machines/", "changed/"):
             items, _ = await self.store.read(kind)
             for event in decoder.events(items):
@@ -220,7 +222,10 @@ class Registry:
             raise StoreError(f"machine {machine.id} cannot join", "its lease has expired")
 
     async def find_duplicate(self, machine: FleetMachine) -> str:
-        """Return the IP address of another machine that has the same ID, or an empty string."""
+        """Return the IP address of another machine that has the same ID, or an empty string.
+
+        A registration counts as another machine's only if both addresses are known, and differ.
+        """
         key = f"machines/{machine.id}"
         items, _ = await self.store.read(key)
         for item in items:

@@ -1,4 +1,8 @@
-"""The announcements of units that machines keep although the registry disagrees."""
+"""The announcements of units that machines keep although the registry disagrees.
+
+For example, etcd is restored from a backup that lacks web.service. The machine that runs the unit
+keeps it running, and announces that with the key `kept/web.service/MACHINE`.
+"""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ class Retry:
     def is_news(self, error: BaseException) -> bool:
         """Note a failure, and return whether it begins an outage or a denial.
 
-        The message cannot tell, because it names whichever member was tried last.
+        Comparing error messages would not do, because each names the etcd member tried last.
         """
         denied = is_denial(error)
         now = time.monotonic()

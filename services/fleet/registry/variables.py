@@ -33,7 +33,11 @@ async def read(store: Store, name: str, variables_id: str) -> dict[str, str] | N
 
 
 async def sweep(store: Store, leader: Guard) -> None:
-    """Delete the variables that two rounds in a row find unused, until cancelled."""
+    """Delete the variables that two rounds in a row find unused, until cancelled.
+
+    One round is not enough, because a client may be about to store the unit that uses them. Each
+    deletion requires that the key is unchanged, and that `leader`, the guard of this term, holds.
+    """
     unused_before: set[Guard] = set()
     while True:
         await asyncio.sleep(_SWEEP_S)

@@ -1,4 +1,9 @@
-"""The DNS labels of units, by the rules for host names in RFC 1123."""
+"""The DNS labels of units, by the rules for host names in RFC 1123.
+
+A *spelling* is the part of a unit's name before or after its `@`. Several can give the same label:
+`my_app` and `my-app` both give `my-app`. One is then its `owner`, and the others get their
+`unique_label`.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +19,7 @@ _MAX_DOMAIN_CHARS = 100
 """This leaves room for the labels of a machine, an instance and a template in a name."""
 _LABEL = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _ESCAPE = re.compile(r"\\x([0-9a-fA-F]{2})")
+"""An escaped byte in a unit name, as `systemd-escape` writes it."""
 
 
 def parse_domain(text: str) -> str:

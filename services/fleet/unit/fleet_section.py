@@ -5,6 +5,8 @@
 The keys of fleet 1.0, including their legacy spellings, keep their meaning. `lint` warns about
 settings that fleet 1.0 silently ignored. The remaining keys are extensions. Keys are
 case-insensitive.
+
+A *generated* unit is one that `fleetctl run` or `gear deploy --fleet` has written.
 """
 
 from __future__ import annotations
@@ -145,7 +147,7 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     section = _Section(name, options)
     after = dependencies(name, options, "After")
     is_job = service.is_job(options)
-    visible_data = volumes.data(options)
+    visible_data = volumes.data(options)  # What the unit's systemd settings show.
     variables_id = variables.id_in(options)
     if not (section.used or after or is_job or visible_data or variables_id):
         return _NO_REQUIREMENTS
@@ -157,9 +159,12 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
             metadata.setdefault(key, set()).add(allowed)
     cut_off = _cut_off(section)
     data = section.last("Data", _parse_data, None) or _implied_data(cut_off, visible_data)
+    # By default, a unit with local data waits for its machine. A hand-written unit without `Data=`
+    # is the exception, and fails over as in fleet 1.0.
     if _lacks_policy(section, options) and data is Data.LOCAL:
         cut_off = CutOff.STAY
-    # With one of these options, the author has chosen which instances meet.
+    # Instances that would write to the same volume are kept on different machines, unless the
+    # author has chosen their machines with one of these options.
     is_pinned = not section.used.isdisjoint(("MachineID", "MachineOf")) or _is_global(section)
     may_share = "@" in name.full and data is Data.LOCAL and not is_pinned
     return Requirements(
@@ -269,7 +274,8 @@ def values(line: str) -> list[str]:
 def _metadata(text: str) -> list[tuple[str, str]]:
     """Parse one or more space-separated `key=value` pairs.
 
-    Like fleet 1.0, ignore malformed ones.
+    The text is split only if each word is a pair, so `site=New York` is one pair. Like fleet 1.0,
+    ignore malformed pairs.
     """
     words = text.split()
     several = text.count("=") > 1 and all("=" in word for word in words)
@@ -349,7 +355,11 @@ def _cut_off(section: _Section) -> CutOff:
 
 
 def _lacks_policy(section: _Section, options: Sequence[Option]) -> bool:
-    """Return whether a unit for one machine is generated or has `Data=`, but has no `CutOff=`."""
+    """Return whether a unit's failover policy is left to be derived from its data.
+
+    That applies to a unit that is generated or has `Data=`, unless it is global, or sets `CutOff=`
+    or `SingleWriter=`.
+    """
     has_policy = not section.used.isdisjoint(("CutOff", "SingleWriter")) or _is_global(section)
     return not has_policy and ("Data" in section.used or bool(volumes.generated_image(options)))
 
@@ -361,5 +371,9 @@ def _parse_data(text: str) -> Data | None:
 
 
 def _implied_data(cut_off: CutOff, visible: Data) -> Data:
-    """`CutOff=stop` is the policy for shared storage, and `stay` the one for a local disk."""
+    """Return where a unit without `Data=` keeps its data.
+
+    `CutOff=stop` implies shared storage, and `stay` a local disk. Otherwise the result is
+    `visible`, which is what the unit's systemd settings show.
+    """
     return {CutOff.STOP: Data.SHARED, CutOff.STAY: Data.LOCAL}.get(cut_off, visible)
