@@ -79,7 +79,7 @@ def document(routes: Iterable[Route]) -> Json:
             {"httpMethod": route.method, "path": route.path, "role": route.role.name.lower()}
             | ({"machines": True} if route.machines else {})
             for route in routes
-            if not route.path.startswith("/")
+            if not route.path.startswith("/")  # Such a path is outside of `basePath`.
         ],
     }
 

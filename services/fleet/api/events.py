@@ -1,4 +1,9 @@
-"""Translation of registry keys into the API's units and events."""
+"""Translation of registry keys into the API's units and events.
+
+A unit's event is made from `units/NAME`, from `holder/NAME`, which names its machine, and from that
+machine's assignment `placed/MACHINE/NAME` and report `states/MACHINE/NAME`. A machine's event
+follows a change of its registration `machines/ID` or of its overrides `changed/ID`.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +82,7 @@ class EventTranslator:
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._keys: dict[str, Item] = {}
+        """The cached keys. One that a read has not found is here too, with the value None."""
         self._last_sent: dict[str, ScheduledUnit] = {}
 
     async def translate(self, items: Sequence[Item]) -> Sequence[Event]:

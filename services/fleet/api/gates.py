@@ -101,7 +101,7 @@ class ClusterGate:
     async def _wait_for_denial(self, request: HttpRequest, route: Route) -> None:
         """Return once the caller may no longer use the route, to end a streamed response."""
         with suppress(RequestError, StoreError):
-            while True:
+            while True:  # Check again when the users change or the certificate expires.
                 change = self._users.next_change
                 caller = await self.admit(request, route.role, route.machines)
                 until_expiry = _time_left(request.peer) if caller.name else None
@@ -139,6 +139,10 @@ class SharedGate:
         return gate.supervise(request, route, response)
 
     def _is_of_cluster(self, peer: Peer) -> bool:
+        """Return whether a certificate claims to be the cluster's, by its name or by its issuer.
+
+        The issuer may be a CA that the cluster has retired. `admit` then refuses the certificate.
+        """
         if not peer.certificate:
             return False
         name = peer.common_name

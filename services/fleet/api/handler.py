@@ -40,6 +40,7 @@ class Api(Router):
         super().__init__(routes, gate or OpenGate(access), self._dashboard, metrics, join_error)
 
     async def _dashboard(self, request: HttpRequest) -> HttpResponse:
+        # The router calls this for every path that has no route.
         await self._gate.admit(request, self._page_role)
         is_browser = request.method == "GET" and "text/html" in request.header("accept")
         if request.path == "/" and is_browser:

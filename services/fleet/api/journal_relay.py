@@ -54,7 +54,7 @@ async def _ask(store: Store, machine: str, fields: dict[str, Any]) -> str:
     request_key = f"asked/{machine}/{request_id}"
     response_key = f"answered/{request_id}"
     try:
-        _, revision = await store.read(response_key)
+        _, revision = await store.read(response_key)  # Only for the revision to watch from.
         value = changes.dump(fields)
         await store.commit([Change(puts=((request_key, value),), lease=lease)])
         async with asyncio.timeout(TIMEOUT_S):

@@ -31,6 +31,7 @@ class MonitoringRoutes:
         self._others = others
         self.routes = (
             Route("GET", "discovery", Role.VIEWER, self._discovery),
+            # With a leading slash, the path is at the server's root, and not below /fleet/v1.
             Route("GET", "/metrics", Role.VIEWER, self._show_metrics),
             Route("GET", "metrics", Role.VIEWER, self._show_metrics),
             Route("GET", "events", Role.VIEWER, self._events),

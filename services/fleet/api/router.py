@@ -36,7 +36,10 @@ class Gate(Protocol):
     """The authentication and authorization of requests."""
 
     async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
-        """Return the caller, if it has `role` or is one of the `machines`. Raises RequestError."""
+        """Return the caller if it has `role`, or raise RequestError.
+
+        With `machines`, any machine of a secure cluster is admitted too.
+        """
 
     def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
         """Return `response`, such that a stream ends when its caller loses access."""

@@ -57,6 +57,7 @@ def listen(url: str) -> Listener:
 
 def activated(tls: bool) -> list[Listener]:
     """Return the sockets passed by systemd; see sd_listen_fds(3). `tls` applies to TCP only."""
+    # Take those of socket units, and leave those that an earlier process has stored with systemd.
     sockets = passed_sockets.take(lambda name: not name.startswith(passed_sockets.STORED))
     return [Listener((sock,), tls and sock.family != socket.AF_UNIX) for sock in sockets]
 

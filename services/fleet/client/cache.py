@@ -86,7 +86,8 @@ class Cache:
     def wait(self, seconds: float) -> None:
         """Wait up to `seconds` for events and apply them.
 
-        Without a stream, sleep and invalidate.
+        Without a stream, try to open one. If that works, return at once, because the cache is then
+        empty. Otherwise sleep and invalidate.
         """
         if self._stream is None:
             self.subscribe()

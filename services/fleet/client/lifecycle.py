@@ -43,10 +43,15 @@ def destroy(client: Client, names: Sequence[str], wait: Wait) -> list[ApiError]:
 
 
 def restart_one(client: Client, wait: Wait, unit: Json, rolling: bool = False) -> None:
-    """Restart a loaded or launched unit, and wait until it is up. Raises FleetError."""
+    """Restart a loaded or launched unit, and wait until it is up. Raises FleetError.
+
+    With `rolling`, even one automatic restart is a failure, and a global unit is reported like any
+    other.
+    """
     name = unit["name"]
     before = client.cache.states([name])[name]
     if desired(unit) == "loaded":
+        # A loaded unit runs if a timer, a socket or another unit has started it.
         if any(map(verdicts.is_running, before)) and client.act(name, "stop"):
             waiting.for_stopped(client, wait, [name], gone=False)
         client.set_unit(name, desiredState="launched")
@@ -123,6 +128,7 @@ def activate(
     units = in_order(units)
     if not units and not outcomes:
         raise FleetError("Units not found in registry")
+    # The update has already brought the replaced units to their state.
     units = [unit for unit in units if outcomes.get(unit["name"]) is not Outcome.REPLACED]
     # Units that were just submitted have no earlier state.
     before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
@@ -132,7 +138,7 @@ def activate(
     dead: list[str] = []  # Those that are launched already, but have to be started again.
     for unit in units:
         name = unit["name"]
-        states = before.get(name, ())
+        states = before.get(name, ())  # It ends up with the runs that a new start must follow.
         if outcomes.get(name) is Outcome.ACTIVATED:
             triggered.append(unit)
         elif desired(unit) != state:

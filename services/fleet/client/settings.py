@@ -133,6 +133,7 @@ def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Set
         "username": "",
         "password": "",
     }
+    # Warn of each setting that is neither the default nor the value that replaces it.
     ignored = [
         f"etcd_{name} has no effect, because this machine is part of the cluster {identity.name}"
         for name, value in fixed.items()

@@ -55,7 +55,10 @@ def is_global(unit: Json) -> bool:
 
 
 def has_unpinned_data(unit: Json) -> bool:
-    """Return whether a generated unit has a volume, and does not say that it has to stay there."""
+    """Return whether a scheduled unit has local data without saying so in `[X-Fleet]`.
+
+    Such a unit was generated with a volume. A scheduler of an older release would move it.
+    """
     is_local = desired(unit) != "inactive" and requirements_of(unit).data is Data.LOCAL
     return is_local and relies_on_defaults(check_name(unit["name"]), options(unit))
 

@@ -74,6 +74,8 @@ def _predates_request(state: UnitState, goal: ExpectedState) -> bool:
     """Return whether the state is that of another unit file, or of a start that does not count."""
     if goal.digest and state.hash != goal.digest:
         return True
+    # A state is stale if it shows no start after the request. Unless a restart was requested, a
+    # unit that is still up from an earlier start has reached the goal all the same.
     is_stale = state.knows_since and state.since <= goal.before.get(state.machine, 0)
     earlier_run_counts = state.active in _UP and not goal.restarted
     return goal.launched and is_stale and not earlier_run_counts

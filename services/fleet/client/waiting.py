@@ -1,10 +1,11 @@
 """Waiting for units to reach a state, and reporting why they do not.
 
-Time is counted in *attempts* of two seconds, the unit of `--block-attempts`. There are three waits:
+Time is counted in *attempts* of two seconds, the unit of `--block-attempts`. There are four waits:
 
 - `for_current` waits for fleet's own state of a unit: `inactive`, `loaded` or `launched`.
 - `for_goals` waits for the result in systemd, such as a service that stays up.
 - `for_stopped` waits until no machine runs the unit.
+- `for_moves` waits until the scheduler has moved the unit.
 
 A wait fails early if only an operator could end it, for example when a unit with `CutOff=stay` is
 on a machine that is down.

@@ -134,7 +134,8 @@ def _options(
     # Keep the container in the unit's cgroup, so that it can be measured and killed.
     yield Option("Service", "Delegate", "yes")
     yield Option("Service", "KillMode", "mixed")
-    # This replaces podman's equal limit, which fails where the pids controller is missing.
+    # podman's default limit is the same, but fails where the pids controller is missing. So
+    # `--pids-limit=0` below turns that one off.
     yield Option("Service", "TasksMax", "2048")
     yield Option("Service", "Restart", "always")
     yield Option("Service", "TimeoutStartSec", "15min")
