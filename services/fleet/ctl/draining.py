@@ -1,6 +1,7 @@
 """`fleetctl drain`, which states the goal and shows how the engine gets on with it.
 
 A *cordoned* machine gets no new units. A drain cordons a machine, and moves its units away.
+Time is counted in *attempts* of two seconds, the unit of `--block-attempts`.
 """
 
 from __future__ import annotations
@@ -78,6 +79,7 @@ class _Display:
             self._follow(goal)
             self._require_up()
         staying = goal.staying
+        # Units that stay with their data are expected. Any other that stays fails the drain.
         if any(not unit["reason"].endswith(STAYS_WITH_DATA) for unit in staying):
             hint = "remove the causes above and try again, or pass --force to stop these units"
             if any(unit["reason"].endswith(STAYS_WITH_DATA) for unit in staying):
@@ -158,7 +160,7 @@ class _Display:
             raise FleetError(message, hint)
 
     def _announce(self, goal: MachineDrain) -> None:
-        if goal.staying:
+        if goal.staying:  # All units of a machine that is down are reported as staying.
             self._require_up()
         for unit in goal.staying:
             self._warn(f"Unit {unit['name']} stays on {self._label}: {unit['reason']}")

@@ -91,11 +91,11 @@ def _table(
         by_machine.setdefault(state.machine, []).append(state)
     table = [["MACHINE", "UNITS", "FAILED", "CPU", "MEMORY", "DISK", "SCHEDULABLE"]]
     for machine in machines:
-        running = by_machine.get(machine["id"], [])
-        usage = [requests.get(state.name, Resources()).max_with(_used(state)) for state in running]
+        present = by_machine.get(machine["id"], [])
+        usage = [requests.get(state.name, Resources()).max_with(_used(state)) for state in present]
         capacity = machine.get("room") or {}  # The API calls the capacity "room".
         failed = sum(
-            state.active == "failed" or state.outcome is Outcome.CRASH_LOOP for state in running
+            state.active == "failed" or state.outcome is Outcome.CRASH_LOOP for state in present
         )
         cpu = sum(resources.cpu for resources in usage)
         memory = sum(resources.memory for resources in usage)
@@ -104,7 +104,7 @@ def _table(
         table.append(
             [
                 machine_label(machine["id"], machine.get("primaryIP", "")),
-                str(len(running)),
+                str(len(present)),
                 str(failed),
                 _format_usage(cpu, capacity.get("cpu"), _format_cpu),
                 _format_usage(memory, capacity.get("memory"), three_digit_size),

@@ -158,15 +158,15 @@ def _selects(argument: str, name: str) -> bool:
 
 def _activate(client: Client, flags: Arguments, command: str) -> int:
     if not _warn_if_empty(flags.args):
-        is_update = flags.replace and not flags.no_block
+        awaits_update = flags.replace and not flags.no_block
         if wait_of(flags).parallel != 1 and not flags.replace:
             raise UsageError("--parallel needs --replace")
-        before = find(client, flags.args) if is_update else []
+        before = find(client, flags.args) if awaits_update else []
         outcomes = unit_sources.submit(client, flags, command)
         units = find(client, flags.args)
-        if Outcome.REPLACED in outcomes.values() and is_update:
+        if Outcome.REPLACED in outcomes.values() and awaits_update:
             outcomes |= _overruled(before, units, outcomes)
-        if is_update and len(units) > 1:
+        if awaits_update and len(units) > 1:
             outcomes |= _left_waiting(client, units, outcomes, STATES[command])
         lifecycle.activate(client, units, outcomes, command, wait_of(flags))
     return 0

@@ -17,7 +17,7 @@ from services.lib.text.controls import printable
 Field = Callable[[Client, Json, bool], str]
 """Formats one table cell, given the client, the row's JSON object and the value of `--full`."""
 _OVER = ("etcd-quorum", "etcd-access", "no-registry")
-"""The problems that must have ended if a list could be read."""
+"""Kinds of problems that would make a list fail. If it succeeds, their reports are outdated."""
 _KNOWN_CAUSES = ("is already in use", "database space exceeded")
 """An error with one of these texts names its cause, so no possible issues are listed."""
 

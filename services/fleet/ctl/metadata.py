@@ -20,6 +20,7 @@ from services.fleet.unit import metadata
 from services.lib.cli.commands import Command, in_package
 
 _NOTICE_ATTEMPTS = 5
+"""How long the scheduler gets to notice new metadata, in attempts of two seconds."""
 
 COMMANDS = in_package(
     "services.fleet.ctl",

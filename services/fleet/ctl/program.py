@@ -27,13 +27,14 @@ def parse_command_line(
     table = commands
     words: list[str] = []
     rest = list(argv)
+    # Take the command's words out of `rest`, such as `metadata` and then `set`.
     while table and (index := command_index(rest)) is not None:
         selected = require_command(rest.pop(index), table, words)
         words.append(selected.name)
         table = selected.load_subcommands()
     flags = parse(rest, selected.flags, selected.flags_end_after)
     flags.commands = commands
-    if flags.help or selected.subcommands:
+    if flags.help or selected.subcommands:  # A group without one of its commands shows its help.
         flags.args = words
         return show_help, flags
     if not flags.version:

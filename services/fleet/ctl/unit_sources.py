@@ -260,6 +260,7 @@ def _templates_of(client: Client, paths: Sequence[str]) -> list[str]:
             from_template.add(name)
     if not files:
         return []
+    # `other_units` has the registry's templates, and its instances that are not replaced from one.
     other_units = {unit["name"] for unit in client.units()} - from_template
     with_other_instances = {_template(name) for name in other_units - files.keys()}
     in_registry = files.keys() & other_units

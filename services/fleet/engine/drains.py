@@ -13,6 +13,8 @@ ways:
 
 For example, machine A has `web@1`, `web@2`, and `db` with `MachineID=A`. The first pass starts
 `web@1` on B, lets `web@2` wait for it, and reports that `db` stays. A later pass moves `web@2`.
+
+A `Job` is the engine's record of any unit. In prose, a *job* is a unit that runs to its end.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ def advance(scheduler: Scheduler, host: MachineRecord, drain: Drain) -> DrainRep
         for job in [cluster.jobs[name] for name in sorted(host.jobs)]:
             if job.unit.name not in remaining and not job.unit.requirements.is_global:
                 remaining |= {unit.name: unit for unit in draining.advance(job)}
+    # A unit that has left still counts until its move has ended, because it may have to return.
     for name, job in host.departed.items():
         if name not in remaining and moves.is_moving(cluster, job):
             remaining[name] = RemainingUnit(name, Progress.MOVING, _arrival(job))
@@ -87,7 +90,7 @@ class _Draining:
             return _all(group, Progress.STAYING, reason)
         if keeps_data and (reason := moves.reason_to_await_volumes(group)):
             return _all(group, Progress.WAITING, reason)
-        move = moves.plan(self._cluster, job, self._host, force=True)
+        move = moves.plan(self._cluster, job, self._host, force=True)  # Data was checked above.
         if isinstance(move, str):
             return self._without_target(group, move)
         return self._begin_or_wait(move)
@@ -185,7 +188,7 @@ class _Draining:
         )
         if not (may_finish and job.is_running_on(self._host)):
             return RemainingUnit(name, Progress.MOVING, "it is stopping")
-        if self._drain.force:
+        if self._drain.force:  # This replaces the graceful removal, which would wait for the run.
             self._scheduler.unassign(job, self._host, REASON)
         return RemainingUnit(name, Progress.MOVING, f"{name} {STILL_RUNNING}")
 

@@ -45,6 +45,7 @@ def begin(scheduler: Scheduler, move: Move, reason: str) -> None:
     for job in move.stopping_first:
         job.destination = move.target
         is_main = not job.unit.requirements.machine_of
+        # The exception is for a follower that is not yet under way, while others start first.
         if is_main or job.source or not move.starting_first:
             _stop(scheduler, job, move.source, reason)
 
@@ -56,6 +57,7 @@ def follow(scheduler: Scheduler, job: Job, host: MachineRecord) -> None:
     if job.unit.requirements.run_once:  # A job that fails is not repeated.
         cluster.set_source(job, None)
     group = moves.group_of(cluster, job)
+    # A unit is moving if it has stopped on its source, or still has an old copy there.
     moving = [member for member in group if member.source or len(member.assignments) > 1]
     launched = [member for member in moving if member.unit.desired is JobState.LAUNCHED]
     awaited = [member for member in launched if not scheduler.check_healthy(member, machine_id)]
@@ -83,7 +85,11 @@ def try_another_machine(
 def redirect(
     scheduler: Scheduler, group: list[Job], host: MachineRecord, target: MachineRecord, reason: str
 ) -> None:
-    """Take a group that is on its way from `host` to `target`, which may be its source."""
+    """Send a group that has been moving to `host` to `target` instead, which may be its source.
+
+    A unit whose old copy still runs is simply placed on `target` and removed from `host`. The
+    others make an ordinary move from `host`, but keep their original source on record.
+    """
     cluster = scheduler.cluster
     source = _source_of(scheduler, group)
     without_old_copy = [member for member in group if not moves.old_hosts(cluster, member)]

@@ -4,7 +4,8 @@ A new leader rebuilds its state from the registry. Each decision is guarded by t
 former leader cannot commit anything.
 
 A leader of an older release would move units away from their data, or ignore goals altogether. If
-this engine finds a leader that has not written the `MARKERS`, it takes over at once.
+this engine finds a leader that has not written the `MARKERS`, the keys by which a leader shows that
+it does neither, it takes over at once.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
 """An index that finds the best machine for a unit without scanning all machines.
 
+A *scheduling class* is what units with the same requirements ask of a machine.
+
 For each scheduling class, the feasible machines are kept in a *ranking*, a heap ordered by load. A
 machine that lacks capacity or has a conflict is dropped from the heap, because further placements
 cannot make it feasible again. Once something is freed on it, it is *offered*: put back into the
@@ -26,7 +28,11 @@ from services.fleet.engine.ranking import NO, NOT_NOW, YES, Feasibility, Ranking
 from services.fleet.engine.records import MachineRecord, SchedulingClass, count
 
 AFFINITY_WEIGHT = 10
-"""An affinity of weight 1 offsets this many units without requests. 100 offsets a full machine."""
+"""The load that one point of affinity makes up for.
+
+A unit without resource requests adds a load of 1, so an affinity of weight 1 outweighs 10 such
+units. An affinity of weight 100 outweighs a full machine.
+"""
 MAX_RANKED_ENTRIES = 2_000_000
 """The limit on entries in all rankings, about 300 MB. The least recently used are evicted."""
 MAX_PASSED_OVER = 32

@@ -314,7 +314,9 @@ def can_return(cluster: ClusterState, job: Job, source: MachineRecord) -> bool:
     if not source.alive or source.machine.id in job.failed_moves:
         return False
     if not cluster.scheduling_class(job).matches_metadata(source.machine.metadata):
-        return bool(job.failed_moves)  # Otherwise it would be evicted again.
+        # The scheduler leaves a unit on a machine with the wrong metadata only after a failed move.
+        # Any other unit would be evicted again.
+        return bool(job.failed_moves)
     return source.machine.cordoned or not cluster.infeasible_reason(source, job)
 
 
