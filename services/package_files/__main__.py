@@ -18,9 +18,12 @@ from services.package_files.record import DIRECTORY, Shipped, entries_from, note
 
 _IMAGE = Path("/usr/share/factory")
 _LIST = Path("/usr/lib/strake/package-files.json")
+"""The build's list: `entries` describes each path, and `following` names the directories, such as
+/var/opt/acme, or single files, that `Mounts.provide` gets."""
 _STATE = Path("/var/lib/strake/packages")
 _ASIDE = _STATE / "removed"
 _LAST_ETC = Path("/var/lib/strake/etc/base.tar")
+"""The /etc of the release that was merged last. Its members have that image's timestamp."""
 _PLACES = tuple(Path("/var", name) for name in ("local", "opt", "srv", "www"))
 _PREFIXES = tuple(f"{place}/" for place in _PLACES)
 
@@ -45,6 +48,7 @@ def main() -> int:
     shipped.times.update(_last_image_times())
     with noting_failure():
         _STATE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    # The owner may have mounted a disk on a package's directory. That gets a cleanup of its own.
     disks = [path for path in mounts.others if str(path) in shipped.paths]
     for top in (*_PLACES, *disks):
         if not _is_stored(top, mounts):
@@ -57,6 +61,7 @@ def main() -> int:
         with noting_failure():
             Cleanup(_IMAGE, entries_below, before, shipped, _ASIDE, mounts.is_overlay).run(top)
             shipped.cleaned[key] = entries_below
+    # A directory that exists on STATE keeps its own owner and mode, even in an overlay.
     without_overlay = {
         path: entry
         for path, entry in entries.items()

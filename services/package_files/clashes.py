@@ -1,8 +1,9 @@
-"""Make way where a release changes a file into a directory or the reverse, and the machine's stays.
+"""Make way where a release changes a file into a directory or the reverse.
 
-In an overlay, the machine's would hide the release's. So it waits under a hidden name beside it,
-until a release has its type again. A directory stays if the release has a link in its place, as it
-does with dpkg. It then gets a link to each of the release's files that it hides.
+If the machine has its own file or directory at that path, that would hide the release's in the
+overlay. So it is renamed, as from `rules` to `.rules.file`, until a release has its type again. A
+directory stays if the release has a link in its place, as it does with dpkg. It then gets a link to
+each of the release's files that it hides.
 """
 
 from __future__ import annotations

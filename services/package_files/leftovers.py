@@ -25,6 +25,7 @@ _SECOND_NS = 10**9
 _FIRST_SEARCH_S = 30
 """How long the first boot may search directories that no package is known to have had."""
 _COPYING_S = 5
+"""How long after its creation a copy may still have been written; see `_was_copied`."""
 _OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 
 _Found = tuple[Path, os.stat_result, os.stat_result]
@@ -100,7 +101,8 @@ class Cleanup:
             if self.is_first and self._was_copied(top, path, info, parent):
                 self._remove(path, keep=True)
         elif info.st_mtime_ns in self.shipped.times or (self.is_first and not info.st_size):
-            # Presumably a copy. If only its owner or mode differs from the image's, it stays.
+            # Presumably a copy: it has an image's timestamp, or is empty in the first pass. If only
+            # its owner or mode differs from the image's, it stays. Other content is set aside.
             is_same = self._kind(path) == FILE and filecmp.cmp(path, source, shallow=False)
             if not is_same or _access(info) == _access(source.stat()):
                 self._remove(path, keep=not is_same)
@@ -165,23 +167,31 @@ class Cleanup:
     def _was_copied(
         self, top: Path, path: Path, info: os.stat_result, parent: os.stat_result
     ) -> bool:
-        """Presume whether an earlier release has made a file that this one lacks."""
+        """Presume whether an earlier release has made a file that this one lacks.
+
+        It must have an image's timestamp. Outside /var/www, it must also be below the directory of
+        an application that the image still has, such as /var/opt/acme.
+        """
         application = in_image(self.image, top / path.relative_to(top).parts[0])
         if info.st_mtime_ns not in self.shipped.times:
             return False
         if not application.is_dir() and top.name != "www":
             return False
-        # A directory that the machine has copied with `cp -a` is older than its files.
-        is_as_old = parent.st_mtime > info.st_ctime - _COPYING_S
-        return is_as_old or in_image(self.image, path.parent).is_dir()
+        # Creating the file has updated the mtime of its directory, unless the owner has copied the
+        # whole directory with `cp -a`. That restores an mtime from before the file's ctime.
+        is_directory_as_recent = parent.st_mtime > info.st_ctime - _COPYING_S
+        return is_directory_as_recent or in_image(self.image, path.parent).is_dir()
 
     def _is_stale_link(self, path: Path) -> bool:
+        """Return whether a link on STATE was made for a release, and not by the machine."""
         source = in_image(self.image, path)
         if path.readlink() == source or _link_key(path) in self.shipped.paths:
             return True
         if not self.is_first:
             return False
-        # An earlier release had it, if it leads to one of that release's files.
+        # The first pass has no record, so it judges by the target. Where the image has a link too,
+        # this one is stale if it dangles or leads to a package's file. Any other link is stale only
+        # if its target was just removed, and the image has nothing in that place.
         target = os.path.normpath(path.parent / path.readlink())
         if source.is_symlink():
             return target in self._removed or target in self.shipped.paths or not path.exists()

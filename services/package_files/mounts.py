@@ -15,6 +15,7 @@ from services.lib import proc
 from services.package_files.leftovers import in_image, is_directory
 
 _SOURCE = "packages"
+"""The source name of our overlays, which tells them from all other mounts."""
 _OPTIONS = "index=off,metacopy=off,redirect_dir=off"
 _DEVICE_FIELD = 2
 _PATH_FIELD = 4
@@ -61,7 +62,7 @@ def _mount(source: Path, path: Path) -> bool:
     work = path.with_name(".overlays") / path.name
     work.parent.mkdir(mode=0o700, exist_ok=True)
     work.mkdir(exist_ok=True)
-    # A descriptor's path needs no escapes.
+    # The options name the directories by descriptor, so a comma or a colon needs no escape.
     handles = [os.open(directory, os.O_PATH) for directory in (source, path, work)]
     lower, upper, scratch = (f"/proc/{os.getpid()}/fd/{handle}" for handle in handles)
     options = f"lowerdir={lower},upperdir={upper},workdir={scratch},{_OPTIONS}"

@@ -24,6 +24,7 @@ def follow(entries: Entries, shipped: Shipped, aside: Path) -> None:
         if old == new or path.parent.resolve() != path.parent:
             continue
         if path.is_symlink() or path.is_file():
+            # Without a record of the last boot, only an image's timestamp can identify a copy.
             if not old and new and new.kind == FILE and shipped.is_unrecorded_copy(path, new):
                 set_aside(path, aside)
             elif shipped.followed and shipped.is_outdated_copy(path, old, new):

@@ -61,6 +61,7 @@ def report(
 ) -> dict[str, Any]:
     """Describe a group of denials. `names` has the names of containers by their process label."""
     denial = group.denial
+    # The path is a place for the owner's data if it is not on /boot or /oem, and no rule labels it.
     is_data = not path.startswith(("/boot/", "/oem/")) and rules.rule_for(table, path) is None
     return {
         "first": _timestamp(group.first),

@@ -103,6 +103,7 @@ _ORIGINS = {
     "ssh_home_t": "~/.ssh",
     "sshd_key_t": "/etc/ssh",
 }
+"""Where a file with each type has come from, if it turns up among the owner's data."""
 _KERNEL_CLASSES = ("bpf", "filesystem", "key", "memprotect", "perf_event", "security", "system")
 
 
@@ -128,6 +129,7 @@ def explain(denial: Denial, data_path: str = "") -> Advice:
     if source in CONTAINER_TYPES:
         if denial.kind in _KERNEL_CLASSES:
             return Advice(f"Containers cannot use this kernel interface ({denial.kind}).", _TRUST)
+        # Each container has a level of its own, such as s0:c1,c2. Whatever is shared has s0.
         if level_of(denial.target) not in ("s0", level_of(denial.source)):
             return _other_container(target)
         if target in _BY_TARGET:

@@ -23,6 +23,7 @@ def find(denials: Iterable[Denial], root: Path = Path("/")) -> dict[Denial, str]
         wanted = [denial for denial in denials if denial.device == device][-_MAX_INODES:]
         for inode, path in _search(f"{root}{top}", {denial.inode for denial in wanted}):
             name = "/" + os.path.relpath(path, root)
+            # /state/var is mounted on /var, which is the name that the owner knows.
             shown = name.removeprefix("/state") if "/state/var/" in name else name
             found |= {denial: shown for denial in wanted if _is_about(denial, inode, name)}
     return found
@@ -34,7 +35,7 @@ def _is_about(denial: Denial, inode: int, path: str) -> bool:
 
 
 def _disks(root: Path) -> dict[str, str]:
-    """Return the mount point of each writable disk, by the kernel's name for it."""
+    """Return the mount point of each writable disk, by its kernel name. The first mount wins."""
     return {
         mount.kernel_name(root): mount.path
         for mount in reversed(mounts.mounted(root))

@@ -27,7 +27,10 @@ ARRIVALS = (
     *("/etc", "/var/local/bin", "/var/local/sbin", "/var/local/libexec", "/var/local/lib/systemd"),
     *("/var/roothome", "/var/home"),
 )
-"""These contain what /usr/lib/strake/find-arrivals looks at."""
+"""The paths of `--arrivals`, a quick run for files that have just been moved in.
+
+They contain the small, sensitive directories that /usr/lib/strake/find-arrivals watches.
+"""
 
 _ATTRIBUTE = "security.selinux"
 _UPPER = "/state/etc/upper"
@@ -172,6 +175,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _post_problems(changes: Sequence[Change], *, arrivals: bool) -> None:
+    # A full run covers the arrivals too, so it clears their problems and posts its own.
     problems.post("labels-arrivals", as_problems(changes) if arrivals else [])
     if not arrivals:
         problems.post("labels", as_problems(changes))

@@ -1,4 +1,9 @@
-"""Decides which label a file in a protected path should get. It does no I/O."""
+"""Decides which label a file in a protected path should get. It does no I/O.
+
+A rule's *scope* is `dir` for a directory alone, or `tree` for a path and everything below it. `top`
+is like `tree`, but existing files below the path keep their labels. Later rules override earlier
+ones.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +29,7 @@ def rule_for(rules: Sequence[Rule], path: str) -> Rule | None:
     for rule in reversed(rules):
         wanted = parts(rule.path)
         depth_fits = len(names) == len(wanted) or (len(names) > len(wanted) and rule.scope != "dir")
+        # The rule for / has no parts. It is for the root slot, and does not apply to STATE.
         if wanted and depth_fits and all(map(fnmatchcase, names, wanted)):
             return rule
     return None
@@ -32,7 +38,8 @@ def rule_for(rules: Sequence[Rule], path: str) -> Rule | None:
 def leads_to_rule(rules: Sequence[Rule], directory: str) -> bool:
     """Return whether a directory can hold a file that needs a look.
 
-    Below a path with the scope `top` there may be millions of files, except in /etc.
+    The scope `top` does not count, because there may be millions of files below such a path. In
+    /etc they are still visited, because the rule for /etc itself has the scope `tree`.
     """
     names = parts(directory)
     for rule in rules:
@@ -51,7 +58,9 @@ def correction(rules: Sequence[Rule], path: str, current: str) -> str:
     rule = rule_for(rules, path)
     if rule is None or current in (rule.type, _SHARED):
         return ""
-    if rule.scope == "top" and not rule.covers(path):  # The image's files here are readable.
+    # Below a `top` path, only a file that containers could change is corrected. One that they can
+    # merely read keeps its label, because the image's own files there are readable too.
+    if rule.scope == "top" and not rule.covers(path):
         return rule.type if _strength(current) < _strength("etc_t") else ""
     is_stronger = _strength(rule.type) > _strength(current)
     is_as_strong = _strength(rule.type) == _strength(current)

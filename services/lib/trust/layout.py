@@ -35,8 +35,9 @@ because older tools take only a name with letters there for a delta, which they 
 Supplements: signed files that can change without a new release. Each kind has a role
 `<channel>-<kind>` with the channel's keys, for the paths `<channel>/<kind>/*`. `advisories` has the
 documents for scanners and people, and `vulnerabilities` the small lists for machines, which
-therefore never load the longer role. A file about one release has its `version` in `custom`.
-Clients that know no supplements never look up these paths.
+therefore never load the longer role. `sources` has the lists of each release's source code. A file
+about one release has its `version` in `custom`. Clients that know no supplements never look up
+these paths.
 
 Rebuild statements are stored in `reproductions/<version>/`, outside TUF. No metadata lists them;
 they are verified by their own signatures. The same holds for the test results in
@@ -158,6 +159,7 @@ class Offer:
     @property
     def all_flavors(self) -> tuple[FlavorFiles, ...]:
         """The files of every flavor for x86-64, the default one first if the release has it."""
+        # Without the lean flavor, `slot` and `uki` only repeat the files of another flavor.
         if any(files.slot == self.slot for files in self.flavors):
             return self.flavors
         return (FlavorFiles(LEAN, self.slot, self.uki), *self.flavors)
@@ -430,6 +432,7 @@ def parse_channel(name: str, roles: Iterable[Targets], expires: datetime.datetim
                 raise MetadataError(f"{path}: the metadata has no SHA-256 hash")
             offer = parse_offer(name, path, sha256, file.length, file.custom)
             offers.setdefault(offer.version, offer)
+        # The archive is the last role, and its older withdrawals go first.
         withdrawn = [*parse_withdrawals(role.unrecognized_fields.get(WITHDRAWN)), *withdrawn]
     ordered = sorted(offers.values(), key=lambda offer: offer.version, reverse=True)
     return Channel(name, expires, tuple(ordered), tuple(withdrawn))

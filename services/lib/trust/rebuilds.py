@@ -86,8 +86,9 @@ def require(
     owners = {key: rebuilder for rebuilder in rebuilders for key in rebuilder.keys}
     kept = _Kept(session.source.kept_statements, version)
     rebuilds_by_key: dict[bytes, list[statements.Rebuild]] = {}
-    latest = datetime.datetime.now(datetime.UTC) + CLOCK_TOLERANCE
+    latest_credible = datetime.datetime.now(datetime.UTC) + CLOCK_TOLERANCE
     error = None
+    # Each batch adds to the statements so far. The next is downloaded only if they do not suffice.
     for batch in _candidates(session, version, owners, kept):
         for key, rebuild in _verified(batch, version):
             rebuilds_by_key.setdefault(key, []).append(rebuild)
@@ -95,7 +96,7 @@ def require(
             rebuilder: [] for rebuilder in rebuilders
         }
         for key, rebuilds in rebuilds_by_key.items():
-            rebuild = statements.decisive(rebuilds, latest)
+            rebuild = statements.decisive(rebuilds, latest_credible)
             digests_by_rebuilder[owners[key]].append(rebuild.digests)
             kept.put(key, rebuild.bundle)
         error = shortfall(version, wanted, policy.required, digests_by_rebuilder)
@@ -229,8 +230,10 @@ def _candidates(
 ) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield unverified statements with their keys, in batches that can each be judged.
 
-    The repository has a copy of each key's newest statement. Only older publishers wrote none, and
-    their index must then be read.
+    The first batch has the statements that the machine has kept, and the repository's copy of each
+    key's newest statement. The second has those that the repository's index lists. Older publishers
+    wrote no copies. There is then only one batch, because the index may list a newer statement than
+    a kept one.
     """
     by_id = {statements.key_id(key): key for key in keys}
     copies = [

@@ -130,6 +130,7 @@ def verified(bundle: bytes, der: bytes, version: Version) -> Rebuild | None:
         envelope = json.loads(bundle)["dsseEnvelope"]
         payload = base64.b64decode(envelope["payload"], validate=True)
         (signature,) = envelope["signatures"]
+        # DSSE signs the payload in this form, its "pre-authentication encoding".
         signed = b"DSSEv1 %d %b %d %b" % (len(_PAYLOAD_TYPE), _PAYLOAD_TYPE, len(payload), payload)
         key.verify(base64.b64decode(signature["sig"], validate=True), signed, ec.ECDSA(SHA256()))
         statement = json.loads(payload)

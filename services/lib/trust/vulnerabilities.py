@@ -25,9 +25,11 @@ IMAGE = "image"
 SEVERITIES = ("critical", "high", "unrated", "medium", "low", "unimportant")
 """In the order of lists. What nobody has rated may be serious."""
 STALE_AFTER = datetime.timedelta(days=7)
+"""The age of an assessment at which its readers are warned."""
 MAX_PACKED_BYTES = 1 << 20
 MAX_BYTES = 8 << 20
 MAX_TEXT = 200
+"""The length to which the publisher cuts a text, such as a summary."""
 
 _FORMAT = 1
 _ID = re.compile(r"[A-Z]{2,10}(-[0-9A-Z]{1,20}){2}", re.ASCII)
@@ -87,8 +89,9 @@ class Assessment:
     def is_free_of(self, name: str, known_at: datetime.datetime) -> bool:
         """Return whether the release is known not to have a vulnerability.
 
-        `known_at` is a time at which the feeds had it. An earlier assessment that does not mention
-        it proves nothing. For a later one, the release does not contain the package.
+        `known_at` is a time at which the feeds had it. If an assessment from that time or later
+        does not mention it, the release does not contain the package. The silence of an earlier
+        assessment proves nothing.
         """
         return name not in self.by_id and (self.as_of >= known_at or self.mentions(name))
 

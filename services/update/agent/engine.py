@@ -10,6 +10,10 @@ promoted there.
 A lagging mirror may not show that promotion yet. The machine would then choose alpha, and wrongly
 install alpha's 401.0.0. So if the choice is not stable and would lead to an update, the machine
 waits for metadata that was signed after its first check.
+
+*Workloads* are what ran on the machine before an update. If some do not come back, the machine
+rolls back and checks them again. If they fail on the old release too, the new one is not to blame,
+and is tried again after a pause (`State.retry_at`).
 """
 
 from __future__ import annotations

@@ -53,6 +53,7 @@ def attempt(
         return Outcome(None, why, checked=False)
     if not _is_owners_choice(request, link):
         return _follow(link, installer, request, now, periodic=periodic)
+    # From here on, the owner has pinned or staged a version.
     if _moves_to_pin(request, link):
         if halt := _halt(link.ask(state, on_demand=not periodic)):
             link.remember(waiting=halt)
@@ -61,7 +62,7 @@ def attempt(
         with suppress(StrakeError):  # The server only gets to know about the machine.
             link.ask(state, on_demand=not periodic, own_wait=link.own_wait(state))
     link.take_over()
-    if state.pin is None:
+    if state.pin is None:  # An empty grant keeps the channel from replacing the staged version.
         request = replace(request, grant=Grant(None, f"{state.staged} is staged"))
     return installer.attempt(request)
 
@@ -138,6 +139,7 @@ def _follow(
     backoff = link.server_state.backoff
     if backoff and (backoff.version, backoff.order) != (answer.version, answer.order):
         backoff = None  # It was for another offer.
+    # A longer wait than any backoff means that the clock has changed, so it is ignored.
     if periodic and backoff and 0 < backoff.until - now.timestamp() <= _BACKOFF.longest:
         return _decline(link, installer, answer, _postponed(backoff))
     try:

@@ -56,8 +56,9 @@ class Timing:
 def _spread(usable: datetime.timedelta) -> datetime.timedelta:
     """Return the part of a window in which machines begin their reboots.
 
-    A machine's place is fixed, so one that is too late for the notice would be so in every window.
-    A very short window is needed for spreading, and reserves nothing.
+    The end of the window is reserved for the notice to users. A machine's place is fixed, so one
+    that began too late for the notice would do so in every window. A very short window has no such
+    reserve, because too little would be left to spread the reboots over.
     """
     if usable < 1.5 * NOTICE:
         return usable * _SPREAD

@@ -14,7 +14,11 @@ _RESTING = (Operation.IDLE, Operation.UPDATED_NEED_REBOOT)
 
 
 class Recorder:
-    """The state and the status of the agent. `size` is the last one that was reported."""
+    """The state and the status of the agent.
+
+    The *state* is what state.json stores, and the *status* is what the agent is doing now. It is
+    *resting* while no operation runs. `size` is the download size that was last reported.
+    """
 
     def __init__(self, path: Path, boot_id: str, on_status: Callable[[Status], None]) -> None:
         self._path = path

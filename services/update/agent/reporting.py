@@ -27,7 +27,7 @@ def result_event(state: State, version: str, *, granted: bool) -> Event | None:
     if entry.result is Result.FAILED:
         why = entry.cause or f"{version} did not boot or failed its health checks"
         return Event.of(EventKind.ROLLED_BACK, version, previous_version=previous, message=why)
-    if entry.previous in state.failed:
+    if entry.previous in state.failed:  # `strakectl rollback` marks the release that it leaves.
         why = f"the machine's owner rolled back from {previous}"
         return Event.of(EventKind.ROLLED_BACK, previous, previous_version=version, message=why)
     return Event.of(EventKind.COMPLETE, version, previous_version=previous)

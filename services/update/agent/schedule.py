@@ -12,6 +12,7 @@ _BACKOFF = Backoff(INTERVAL.total_seconds(), 4 * 3600)
 _FUZZ = datetime.timedelta(minutes=10)
 """Tolerance for a timer that fires early."""
 _MAX_SECONDS = 1 << 31
+"""A cap on the owner's interval, so that date arithmetic cannot overflow."""
 
 
 def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:

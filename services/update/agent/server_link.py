@@ -164,6 +164,7 @@ class ServerLink:
         awaits_granted_reboot = not rebooting and self.server_state.has_granted(state)
         own_wait = self.own_wait(state) if awaits_granted_reboot else ""
         is_held = bool(own_wait)
+        # The server gets one HELD event when the machine begins to delay the reboot itself.
         if is_held != self.server_state.held:
             event = Event.of(EventKind.HELD, self.server_state.granted, message=own_wait)
             self.queue(event if is_held else None, held=is_held)
@@ -173,6 +174,7 @@ class ServerLink:
 
     def prepare_for(self, older: Version) -> str:
         """Keep the settings usable by an older release. Return a sentence for the owner, or ""."""
+        # Only a release that has talked to the server here, or a later one, is known to be able to.
         can_use_server = older >= (self._oldest_client() or self.running)
         return "" if can_use_server else self._access.make_portable(self._settings, self._channel)
 

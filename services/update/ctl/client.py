@@ -50,7 +50,10 @@ def action(argv: Sequence[str]) -> str:
 
 
 def _plain_words(argv: Sequence[str]) -> list[str]:
-    """Rewrite each known flag as `-name`. Other words are left for the parser to reject."""
+    """Rewrite each known flag as `-name`. Other words are left for the parser to reject.
+
+    A flag that is set to false is dropped, and so is the original's `-logtostderr`.
+    """
     is_set_by_word: dict[str, bool] = {}
     for word in argv:
         match = _FLAG.fullmatch(word)

@@ -109,6 +109,7 @@ class Comparison:
     def _scan(self, version: Version, error: StrakeError) -> Tree:
         """Read the file list from the release on this machine, or raise `error` if it cannot be."""
         release = self._releases.of(version)
+        # The running release has no root hash on a machine without slots.
         if release is None or (not release.root_hash and release.place is Place.RUNNING):
             raise error
         if os.geteuid() != 0:

@@ -17,7 +17,7 @@ _HOW = {
 
 def as_text(preview: Mapping[str, Any]) -> str:
     """Format the new version, the download size and the package changes as text."""
-    if preview.get("held"):
+    if preview.get("held"):  # A release is held back, and this is what to do about it.
         return f"{preview['why']}\nhint: {preview['held']}"
     if not preview["version"]:
         return str(preview["why"])

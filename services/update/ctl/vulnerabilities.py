@@ -2,6 +2,7 @@
 
 The vendor publishes a *list* for each release and flavor, which decodes to an `Assessment`. Each
 vulnerability in it names the *parts* that have it: the image, the toolbox or an extension.
+Throughout, `flavor` is a `Variant.name`, so it may also be an architecture such as `arm64`.
 """
 
 from __future__ import annotations
@@ -114,6 +115,7 @@ def from_lists(
     newer = None
     if newest > version:
         try:
+            # Without a list, decoding b"" fails, which gives the note below.
             packed = published.get(newest) or lists.stored(store, newest, flavor) or b""
             newer = newest, decode(packed, str(newest))
         except trust.MetadataError:

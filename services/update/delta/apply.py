@@ -40,7 +40,10 @@ _SHA256_SIZE = 32
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The header of a delta. It can be trusted only if the delta matches the signed metadata."""
+    """The header of a delta. It can be trusted only if the delta matches the signed metadata.
+
+    `cluster_level` and `kernel_level` are the LZ4 levels of the slot's files and of the kernel.
+    """
 
     old_root_hash: str
     verity: VerityParams
@@ -131,6 +134,8 @@ def write_uki(delta_path: Path, old: ReleaseFiles, image: BinaryIO, lz4: Lz4 | N
         plan, streams = reader.part("uki")
         patches = Patches(streams)
         old_size = os.fstat(old_uki).st_size
+        # Each new kernel block has a patch, and so do the bytes before and after the kernel. If the
+        # UKI is patched directly, there are no blocks, and the bytes before are the whole file.
         try:
             new_block_sizes = [
                 checked_int(value, "a kernel block's size", KERNEL_BLOCK_SIZE)

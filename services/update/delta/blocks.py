@@ -129,6 +129,7 @@ class _BlockIndex:
         return self._table[self._bucket(digest)]
 
     def _bucket(self, digest: bytes) -> int:
+        """Return the bucket that has a digest, or else the free one for it, by linear probing."""
         table = self._table
         bucket = hash(digest) % len(table)
         while (at := table[bucket]) != _MISSING:
@@ -157,6 +158,7 @@ def plan(
     leaves = verity.leaves(tail[BLOCK:])
     sources = array("i", [_MISSING]) * verity.blocks
     needed = _BlockIndex(leaves)
+    # For each block, the first block of the new slot that needs the same content.
     first_copy = array("i", range(verity.blocks))
     target_digests = _digests(target, verity, verity.blocks)
     total = (verity.blocks + local.blocks) * BLOCK

@@ -11,6 +11,7 @@ from importlib.util import MAGIC_NUMBER, source_hash
 
 LENGTH = 4
 _HASH_BASED = (1).to_bytes(4, "little")
+"""The flags of a .pyc file that has the hash of its source, but is not checked (PEP 552)."""
 
 
 def record(data: bytes) -> bytes:

@@ -92,6 +92,7 @@ class SlotWriter:
         copies.result()
         verity = self._verity
         leaves = b"".join(digests for _, digests in sorted(self._written))
+        # The extents end with the verity superblock, which has no leaf.
         levels = verity.levels(leaves[: verity.blocks * DIGEST])
         root_digest = next(verity.digests(levels[-1]))
         if root_digest.hex() != verity.root_hash:
@@ -99,6 +100,7 @@ class SlotWriter:
                 "the rebuilt root slot does not match the root hash in the delta",
                 "the old slot or the delta is corrupt",
             )
+        # On disk, the top level comes first.
         self._target.write(verity.start * BLOCK, b"".join(reversed(levels)))
         progress(1.0)
 

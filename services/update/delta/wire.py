@@ -7,7 +7,8 @@
     streams   concatenated raw LZMA2 streams, whose lengths are in the header
 
 A delta has four parts: the UKI, Python sources, changed files, and the rest of the root slot. Each
-part has the same set of streams. The `plan` stream is JSON, and `patches` describes the others.
+part has the same set of streams. The `plan` stream is JSON. The others hold the part's patches,
+in the format that the modules `patches` and `x86` describe.
 """
 
 from __future__ import annotations

@@ -34,6 +34,7 @@ def sync_with_retries(
     is_first_run = report.last_error(host) is None
     pauses = iter(_PAUSES_S if is_first_run else ())
     deadline = time.monotonic() + _TIMEOUT_S
+    # `boot.prepare` leaves this marker to have the unit started, which has now happened.
     host.path(f"{RUN}/adopted").unlink(missing_ok=True)
     while True:
         try:

@@ -5,6 +5,7 @@ release or of the release in the other slot. Between any two steps, a release th
 the store still finds the image that it had.
 
 A *build* is a system extension's image for one release. The *store* keeps the builds by release.
+A *fallback link* in /var/lib/extensions leads a release that does not know the store to its build.
 """
 
 from __future__ import annotations
@@ -75,7 +76,8 @@ def _replace(store: ExtensionStore, image: Image, name: str, fallback: Version |
     link = store.fallback_link(name)
     path = image.path
     if fallback is not None:
-        # Two names for one image would make systemd merge it twice. /etc is another file system.
+        # The copy first takes the link's name, because systemd would merge an image with two names
+        # twice. The rename fails for a copy in /etc, which is another file system.
         with suppress(OSError):
             if not os.path.lexists(link):
                 path = path.rename(link)

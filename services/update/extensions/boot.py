@@ -37,7 +37,7 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
             if inventory.copies:
                 for message in adopt(inventory, other):
                     print(message, file=sys.stderr)
-                    (run / "adopted").touch()
+                    (run / "adopted").touch()  # It makes select-extensions start the download unit.
             store.retain_names(inventory.managed)
     except OSError as error:
         # For the journal, <3> marks an error and <4> a warning.
@@ -47,6 +47,7 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
     lost: Iterable[str] = ()
     if other and other < inventory.running and host.is_boot_counted():
         lost = _lost(inventory, other)
+    # check-extensions fails the health check if this file is not empty.
     (run / "lost").write_text("".join(f"{line}\n" for line in lost))
     return inventory.managed
 
@@ -54,8 +55,8 @@ def prepare(host: ExtensionHost) -> frozenset[str]:
 def _lost(inventory: ExtensionInventory, previous: Version) -> Iterator[str]:
     """Describe each of the owner's extensions that loaded under `previous` but not now.
 
-    If `previous` did not select extensions, unreadable images are reported too, because one of them
-    may be its Docker Engine.
+    If `previous` did not load its extensions from the store, unreadable images are reported too,
+    because one of them may be its Docker Engine.
     """
     for loss in inventory.losses(os_release_of(previous, inventory.system), inventory.system):
         yield f"Extension {loss.image.path} does not load under this release: {loss.why}"

@@ -34,7 +34,8 @@ class UpdateHeldBackError(ExtensionError):
 def locked_inventory(host: ExtensionHost, *, adopt: bool) -> Iterator[ExtensionInventory]:
     """Lock the store and yield its inventory. With `adopt`, copied images are adopted first."""
     if adopt and ExtensionInventory.take(host).copies:
-        with suppress(StrakeError):  # Copies count as enabled even if they stay where they are.
+        # The unit runs `boot.prepare`, which adopts them. If it fails, they still count as enabled.
+        with suppress(StrakeError):
             host.systemctl("restart", SELECT_UNIT)
     with ExtensionStore(host).locked():
         yield ExtensionInventory.take(host)
