@@ -64,6 +64,7 @@ def _md_array(md: Path, path: str) -> Iterator[Problem]:
         hint = f"{if_left_over if has_not_started else ''}attach its disks, and see: {details}"
         yield Problem(KIND, message, hint, "critical", path)
     elif missing:
+        # An array is `read-auto` until its first write, so it may be left over on a reused disk.
         yield _degraded(
             md, path, missing, failed, if_left_over if array_state == "read-auto" else ""
         )
@@ -137,6 +138,7 @@ def judge_mappings(status: str) -> Iterator[Problem]:
         if target == "multipath" and "F" in fields:
             yield _lost_paths(path, fields)
         elif target in ("raid", "mirror") and name != ROOT_COPIES:
+            # `ROOT_COPIES` is part of the mirrored system disk, which has a check of its own.
             # A mirror's fields are the number of disks, the disks, two more fields and the letters.
             # In `2 253:1 253:2 8/8 1 AD`, the letters therefore have the index 2 + 3.
             health = fields[2] if target == "raid" else fields[int(fields[0]) + 3]
@@ -148,7 +150,7 @@ def _volume_problems(path: str, health: str) -> Iterator[Problem]:
     has_failed_disk = any(letter not in "Aa" for letter in health)
     if has_failed_disk:
         yield Problem(KIND, f"the volume {path} has lost a disk", hint, "critical", path)
-    elif "A" in health and "a" in health:
+    elif "A" in health and "a" in health:  # With only `a`, the volume is in its first sync.
         message = f"the volume {path} is being rebuilt"
         yield Problem(KIND, message, "wait, and watch it: sudo lvs", "warning", path)
 

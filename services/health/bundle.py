@@ -69,6 +69,7 @@ _MATCHES = (
 )
 """journalctl's filter, in which "+" means "or": the kernel, systemd, and three slices."""
 _VENDOR_SERVICES = Path("/usr/lib/strake/brand-services")
+"""Lists the services that a brand, a vendor's variant of the system, has added to the image."""
 _VENDOR_PROGRAMS = Path("/usr/lib/strake/support.d")
 _MAX_VENDOR_ENTRIES = 1000
 _MAX_ENTRIES = 10_000
@@ -100,7 +101,8 @@ def _message(entry: Mapping[str, object]) -> str:
     if not isinstance(message, str):
         return ""
     if entry.get("_TRANSPORT") == "kernel":
-        # Generators, and systemd before the journal runs, write to the kernel's log.
+        # Generators, and systemd before the journal runs, write to the kernel's log. systemd's
+        # child processes have names in parentheses, such as `(sd-exec-strv)`.
         is_systemd = re.search("systemd|generator|^\\(", str(entry.get("SYSLOG_IDENTIFIER")))
         return secrets.without_quotations(message) if is_systemd else message
     if entry.get("_PID") == "1":
@@ -109,8 +111,11 @@ def _message(entry: Mapping[str, object]) -> str:
 
 
 def _manager_message(entry: Mapping[str, object], message: str) -> str:
+    """Return what the bundle may have of a message from systemd, which is PID 1."""
     is_about_line = re.match(r"/[^\s:]+:\d+: ", message)  # It begins with PATH:LINE.
-    # A transient unit's description is its command line.
+    # A message about a unit that begins with neither `UNIT: ` nor a place in a file is about a job,
+    # as in "Started DESCRIPTION". Only the name and the result are kept, because a transient unit's
+    # description is its command line.
     if "UNIT" in entry and not message.startswith(f"{entry['UNIT']}: ") and not is_about_line:
         return f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
     return secrets.without_quotations(message)

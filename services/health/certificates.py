@@ -14,7 +14,7 @@ from pathlib import Path
 from services.lib.machine.problems import Problem
 
 _TRUST_STORE = "/etc/ssl/certs"
-"""It also holds the release's own CAs, as symbolic links and in the bundle."""
+"""The release's own CAs are here too, as symbolic links and in `_BUNDLE`. They are skipped."""
 _BUNDLE = "ca-certificates.crt"
 _DIRECTORIES = (
     "/etc/cockpit/ws-certs.d",
@@ -26,6 +26,7 @@ _DIRECTORIES = (
 )
 _SUFFIXES = (".cer", ".cert", ".crt", ".pem")
 _RENEWS_ITSELF = "0-self-signed"
+"""How the names of Cockpit's own self-signed certificates begin."""
 _NOTICE = datetime.timedelta(days=30)
 _MAX_BYTES = 64 * 1024
 

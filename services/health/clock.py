@@ -15,13 +15,20 @@ from services.lib.machine.problems import Problem
 _DAY_S = 86_400
 _MAX_AGE_S = 5 * 365 * _DAY_S
 _SYNCHRONIZED = "run/systemd/timesync/synchronized"
+"""systemd-timesyncd touches this file whenever it has synchronized the clock."""
 _STARTED = "run/systemd/units/invocation:systemd-timesyncd.service"
+"""systemd creates such a link when it starts a unit, and keeps it while the unit is active."""
 _HOST_CLOCK = "run/systemd/units/invocation:strake-host-clock.timer"
+"""On Azure, this timer takes the time from the host while no time server responds."""
 _SERVERS = ("System", "Link", "Runtime", "Fallback")
 
 
 def implausible(root: Path, now: datetime.datetime) -> Iterator[Problem]:
-    """Compare the clock with the dates of the release."""
+    """Yield a problem if the clock is before the release's build, or suspiciously late.
+
+    A date is late if the release's support has ended by then, or, if the release names no such end,
+    if it is more than five years after the build. A late date is accepted from a time server.
+    """
     try:
         age = now.timestamp() - system.build_time(root)
         release = (root / "usr/lib/os-release").read_text()

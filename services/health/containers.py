@@ -31,6 +31,7 @@ def is_needed(root: Path) -> bool:
     if any(root.glob("var/lib/systemd/linger/*")):
         return True
     try:
+        # podman's monitor adds a file to this directory whenever a container exits.
         return time.time() - (root / "run/libpod/exits").stat().st_mtime < system.STABLE_S
     except OSError:
         return False
@@ -48,7 +49,7 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
     for event in events:
         key = str(event.get("_UID")), str(event.get("PODMAN_ID"))[:12]
         if event["PODMAN_EVENT"] in ("stop", "remove"):
-            histories.pop(key, None)
+            histories.pop(key, None)  # Somebody has ended it on purpose, so it starts afresh.
         else:
             histories.setdefault(key, []).append(event)
     for (uid, short_id), history in histories.items():
@@ -63,7 +64,10 @@ def looping(events: Iterable[Event], now: float) -> Iterator[Problem]:
 
 
 def with_failed_check(manager: ServiceManager) -> list[str]:
-    """Return the IDs of the containers whose last health check has failed. Raises StrakeError."""
+    """Return the IDs of the containers whose last health check has failed. Raises StrakeError.
+
+    podman runs each check in a transient unit, which is then in the state `failed`.
+    """
     failed = (name for name, unit in manager.listed.items() if unit.active == "failed")
     return [match[1] for name in failed if (match := re.fullmatch(system.HEALTH_CHECK, name))]
 

@@ -23,6 +23,7 @@ _ENABLED = "etc/systemd/system/sysinit.target.wants/nftables.service"
 _HIDES_USER_DATA = "run/systemd/units/invocation:fleet-hide-user-data.service"
 """Exists while fleet-hide-user-data.service is active. Its rules guard the cloud's user data."""
 _PODMAN = "run/containers/networks/firewall"
+"""Where podman's network backend, netavark, records its firewall driver and its port rules."""
 _TABLE = r"(?ms)^table (\w+ \S+) \{(.*?)^\}"
 """A table in nft's output. The groups are its family and name (`inet filter`), and its body."""
 _CHAIN = r"(?ms)^\tchain (\S+) \{(.*?)^\t\}"
@@ -66,6 +67,7 @@ def collect(root: Path) -> Iterator[Problem]:
 
 def _rejected(unit: str, test: str) -> Iterator[Problem]:
     """Yield a problem if the command `test` finds that the rule files of a unit are invalid."""
+    # A higher exit status means that the test could not be carried out, and is ignored.
     if proc.run(test.split(), check=False, timeout=system.TIMEOUT_S).returncode in (1, 2):
         message = f"the rules of {unit} are invalid, so the next boot has no firewall"
         yield Problem("firewall", message, f"see why: sudo {test}", "critical")

@@ -28,7 +28,7 @@ def missing(root: Path) -> Iterator[Problem]:
     fingerprint = ""
     for path in sorted((root / _LISTS).glob("*")):
         # The lines are `kernel RELEASE`, `key ...`, `certificate SHA256`, and for each module
-        # `module NAME NAME_IN_SYSFS`.
+        # `module NAME NAME_IN_SYSFS`. There is no `key` line if the modules are not signed.
         rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]
         fields = {key: value for key, _, value in rows}
         names = _not_loaded(root, (value for key, _, value in rows if key == "module"))
@@ -59,6 +59,10 @@ def _not_loaded(root: Path, modules: Iterable[str]) -> list[str]:
 
 
 def _for_another_kernel(root: Path, part: str, names: list[str], kernel: str) -> Iterator[Problem]:
+    """Yield the problem of modules that were built for `kernel`, which is not the running one.
+
+    `part` is the name of their list, which is `extension-NAME` unless they are in the image itself.
+    """
     extension = part.removeprefix("extension-")
     if extension == part:
         return  # The image runs as a container, on its host's kernel.
@@ -83,7 +87,8 @@ def _failed(root: Path, names: list[str]) -> Iterator[Problem]:
 def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
     """Return why the kernel lacks the vendor's key, and a hint.
 
-    Debian's kernel takes keys from `db`, and machine owner keys only with Secure Boot on.
+    Debian's kernel takes the keys in `db`, the firmware's list of trusted certificates. It takes
+    machine owner keys, which the shim keeps, only with Secure Boot on.
     """
     uefi = firmware.Firmware(root)
     if uefi.state == "unsupported":

@@ -25,6 +25,7 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     """Print the notices."""
     options = _parser().parse_args(arguments)
     own_notices = installed(root)
+    # These are the full texts, such as GPL-2, to which notices refer. A plain list omits them.
     licences = [] if options.list and not options.names else list(_common_licences(root))
     available = [*own_notices, *licences]
     chosen = _named(available, options.names) if options.names else available
@@ -45,6 +46,9 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
 
 def installed(root: Path) -> list[Notice]:
     """Return the notices of all archives, and those that a vendor added as `NAME/FILE`.
+
+    The image and each extension have an archive of notices. A notice that is in several is returned
+    once. A library that is compiled into packages lists all of them in `linked_into`.
 
     Raises:
         NoticesError: there are none, or an archive is damaged.

@@ -12,7 +12,11 @@ KIND = "mirror-degraded"
 
 
 def problems(root: Path, array: str, width: int, progress: str) -> Iterator[Problem]:
-    """Yield a problem for each of the `width` disks that does not have all the data."""
+    """Yield a problem for each of the `width` disks that does not have all the data.
+
+    `array` is the name of the md array, in which each disk has a numbered slot, its *role*.
+    `progress` is a text such as ", 25% done", or "".
+    """
     members = [member for member in mirrored_disk.member_states(array, root) if member.is_working]
     by_role = {member.role: member for member in members}
     names = mirrored_disk.disk_names(root)

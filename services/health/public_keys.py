@@ -19,6 +19,7 @@ def is_needed(root: Path) -> bool:
 
 def collect(root: Path) -> Iterator[Problem]:
     """Name the test keys that can sign this machine's updates, or what its firmware boots."""
+    # The root of trust marks each test key with the field "x-strake-test-key".
     if b'-test-key"' in (root / _ROOT).read_bytes():
         message = "anybody can sign updates for this machine, because its release trusts test keys"
         yield Problem("test-keys", message, _HINT, subject="updates")

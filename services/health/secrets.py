@@ -45,6 +45,7 @@ _PATTERNS = (
 )
 """The patterns of secrets. Each begins with a group for the text that stays, which may be empty."""
 _COMMAND_LINE = r"(?i)(command line(?::| parameters) \"?|/proc/cmdline <==\n)(.*)"
+"""Matches the kernel's command line in a log or in the output of `tail`, after its label."""
 _ARGUMENT = r"""([\w.-]+)=(?:"[^"]*"|\S)+|"[^"]*\""""
 _PLAIN_ARGUMENTS = (
     r"console|dm[-_]mod\.\w+|init|lockdown|loglevel|lsm|mitigations|panic|root\w*"
@@ -52,6 +53,7 @@ _PLAIN_ARGUMENTS = (
 )
 """The kernel arguments whose values stay, besides switches and small numbers."""
 _LOCATION = r"((?:\S+: )?/[^\s:]+:\d+):? "
+"""The place in a file with which a message may begin, such as `/etc/fstab:3: `."""
 _OWN_WORDS = (
     r"Failed with result '[a-z-]+'\."
     r"|[\w ]+ exited, code=\w+,? status=[\w/]+"
@@ -60,6 +62,7 @@ _OWN_WORDS = (
 """Messages of systemd that look as if they quoted something, and do not."""
 _STORED = ("state/recovery-key", "etc/luks/*", "etc/cryptsetup-keys.d/*", "etc/credstore/*")
 _MIN_LENGTH = 6
+"""A stored secret that is shorter is not searched for."""
 _MAX_BYTES = 4096
 
 
@@ -99,6 +102,7 @@ def without_quotations(message: str) -> str:
         return f"{location[1]}: {HIDDEN}"
     subject = re.match(r"\S+: ", message)
     start = subject.end() if subject else 0
+    # A quotation may begin at a quote other than an apostrophe, at `=`, at a new line or at `: `.
     quotation = re.search(r"""(?<!\w)'|["`=\n]|: """, message[start:])
     if not quotation or re.fullmatch(_OWN_WORDS, message[start:]):
         return message

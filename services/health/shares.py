@@ -24,7 +24,7 @@ def unreachable(root: Path) -> Iterator[Problem]:
     shares = {
         mount.device: mount for mount in reversed(mounts.mounted(root)) if mount.type in _TYPES
     }
-    checked = list(shares.values())[-_MAX_SHARES:]
+    checked = list(shares.values())[-_MAX_SHARES:]  # The oldest mounts are now last.
     probes = {mount.path: _probe(f"{root}{mount.path}") for mount in checked}
     deadline = time.monotonic() + TIMEOUT_S
     try:

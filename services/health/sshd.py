@@ -13,17 +13,21 @@ from services.lib.machine.problems import Problem
 from services.lib.systemd import systemctl
 
 _TEST = ("/usr/sbin/sshd", "-G", "-f", "/usr/lib/strake/sshd_config")
+"""Prints the settings in effect, or fails. sshd starts with this file, which includes /etc's."""
 
 
 def is_needed(root: Path) -> bool:
-    """Return whether the owner has changed the settings. The image's files all have one date."""
+    """Return whether the owner may have changed the settings, a host key or sshd's units.
+
+    All files of the image have the time of the build, so a file with another time is the owner's.
+    """
     directory = root / "etc/ssh/sshd_config.d"
     try:
         if _is_alias_masked(root) or any(map(_is_unusable, root.glob("etc/ssh/ssh_host_*_key"))):
             return True
         paths = [root / "etc/ssh/sshd_config", *directory.iterdir()]
         return any(os.lstat(path).st_mtime != system.build_time(root) for path in paths)
-    except FileNotFoundError:
+    except FileNotFoundError:  # The owner has deleted a file, unless the image has no sshd.
         return (root / "usr/lib/strake/sshd_config").exists()
     except OSError:
         return True
@@ -56,6 +60,7 @@ def _key_problems(settings: str) -> Iterator[Problem]:
 
 
 def _place_of_error(output: str) -> str:
+    """Return " in line N of FILE" for the first error in sshd's output, skipping mere warnings."""
     for line in output.splitlines():
         if match := re.match(r"(/\S+?):? line (\d+): (?!Deprecated|Unsupported option)", line):
             file, number = match.groups()
@@ -73,5 +78,6 @@ def _is_unusable(key: Path | str) -> bool:
 def _is_alias_masked(root: Path) -> bool:
     """Return whether units named `sshd` are masked, but none of the real ones, named `ssh`."""
     units = root / "etc/systemd/system"
+    # A masked service or socket is a link to /dev/null.
     masked = {path.stem for path in units.glob("ssh*.s*") if path.is_char_device()}
     return masked == {"sshd"}

@@ -111,7 +111,8 @@ def fat32_usage(header: bytes) -> os.statvfs_result | None:
     try:
         # The boot sector has, from offset 11: the bytes per sector, the sectors per cluster, the
         # reserved sectors and the number of FATs. From offset 32, it has the number of sectors, the
-        # sectors per FAT, and the position of FSInfo. FSInfo has the number of free clusters.
+        # sectors per FAT, and the position of FSInfo. From offset 484, FSInfo has its signature and
+        # the number of free clusters.
         sector_bytes, per_cluster, reserved, tables = struct.unpack_from("<HBHB", header, 11)
         sectors, per_table, info_sector = struct.unpack_from("<II8xH", header, 32)
         signature, free_clusters = struct.unpack_from(
@@ -251,6 +252,7 @@ def _was_unmounted(name: str, manager: ServiceManager) -> bool:
         is_active = manager[other].get("ActiveState") == "active"
         if is_active and manager.time(other, "InactiveExit") < unmounted:
             continue
+        # Mount units are named after their paths, so the one above has the shorter name.
         is_above = other.endswith(".mount") and len(other) < len(manager[name]["Id"])
         if not (is_above and _was_unmounted(other, manager)):
             return False

@@ -30,6 +30,7 @@ NOTICES: dict[str, tuple[str, Severity, str]] = {
 TIMEOUT_S = service_manager.TIMEOUT_S
 MIN_RESTARTS = 3
 STABLE_S = 60
+"""A unit or a container that has run for this long is no longer in a crash loop."""
 _PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-runtime-dir@")
 """Units that are not checked for a crash loop.
 

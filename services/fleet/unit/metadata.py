@@ -7,7 +7,10 @@ import re
 _KEY = re.compile(r"[A-Za-z0-9_.-]{1,253}")
 _MAX_VALUE = 1024
 _SECOND_PAIR = re.compile(r"[;\s&|:+,][\w.-]+\s*=(?!=*$)")
-"""Another key after a separator. The padding of a base64 value is none."""
+"""Matches another `key=` after a separator, as in `ssd;zone=a`.
+
+An `=` at the end of the value does not count, because it may be base64 padding.
+"""
 
 
 def check(key: str, value: str) -> None:

@@ -59,7 +59,11 @@ def detaches_container(options: Sequence[Option]) -> bool:
 
 
 def runs_container(options: Sequence[Option]) -> bool:
-    """Return whether the unit's program is a container that fleet will find on the machine."""
+    """Return whether the unit's program is a container that fleet will find on the machine.
+
+    fleet does not find a container that is run as another user or on another host, or by podman
+    without root.
+    """
     commands = list(_start_commands(options, "ExecStart"))
     variables = _start_commands(options, "Environment")
     if not any(_RUN.search(command) for command in commands):
@@ -71,6 +75,7 @@ def runs_container(options: Sequence[Option]) -> bool:
 
 
 def _before_client(command: str) -> str:
+    """Return the text before `docker` or `podman`, which leaves out the container's arguments."""
     return re.split(_CLIENT, command, maxsplit=1)[0]
 
 

@@ -33,6 +33,7 @@ _SECTION = re.compile(r"\[([^\]]*)\](.*)", re.DOTALL)
 _FOLDABLE = re.compile(r"(?<=[^\s\\]) (?=[^\s#;])")
 """A single space that does not follow a backslash, and after which no comment would begin."""
 _FOLD_AFTER = 100
+"""A line that is too long is split into parts of at least this many characters."""
 
 
 def parse(text: str) -> tuple[Option, ...]:
@@ -155,7 +156,11 @@ class _Lines:
         self.number = 0
 
     def next(self) -> str | None:
-        """Return the next line, or None at the end. Raises UnitError if the line is too long."""
+        """Return the next line, or None at the end. Raises UnitError if the line is too long.
+
+        With `source`, a long line is first split into continuation lines that fleet 1.0 accepts.
+        They are returned together, with their backslashes and newlines.
+        """
         if self.number == len(self._lines):
             return None
         line = self._lines[self.number]
@@ -185,10 +190,12 @@ class _Lines:
                 return value.strip(_WHITESPACE)
             value += "\n"
             line = self.next()
-            # A comment that ends in a backslash stays, because it is part of fleet 1.0's hash.
+            # systemd skips a comment inside a value, so with `source` it is dropped. One that ends
+            # in a backslash stays, because it is part of fleet 1.0's hash.
             while self._source and line and _is_comment(line) and not line.endswith("\\"):
                 line = self.next()
-        # A blank line, or the end of the file, has ended the value. A continuation stays complete.
+        # A blank line, or the end of the file, has ended the value. If it ends in a backslash, it
+        # keeps its newline, so that it does not swallow the next option once it is serialized.
         final_newline = "\n" if value.endswith("\n") else ""
         return value.strip(_WHITESPACE) + final_newline
 

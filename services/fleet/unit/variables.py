@@ -53,6 +53,7 @@ def podman_arguments(variables_id: str, variables: Variables) -> list[str]:
     """Return the words for `podman run` in `ExecStart=`. They must not be quoted again."""
     if not variables:
         return []
+    # Without a value, `--env` passes on podman's own variable, which `EnvironmentFile=` has set.
     inherited = (f"--env={name}" for name in _for_systemd(variables))
     return [f"--env-file={_FILE}{variables_id}", *inherited]
 
@@ -65,8 +66,8 @@ def service_lines(variables_id: str, variables: Variables) -> list[str]:
 
 def files(variables_id: str, variables: Variables) -> dict[str, str]:
     """Return the contents of a machine's files by name, with the one for podman last."""
-    others = _for_systemd(variables)
-    escaped = {name: re.sub(r'["\\$`]', r"\\\g<0>", variables[name]) for name in others}
+    systemd_names = _for_systemd(variables)
+    escaped = {name: re.sub(r'["\\$`]', r"\\\g<0>", variables[name]) for name in systemd_names}
     for_systemd = "".join(f'{name}="{value}"\n' for name, value in escaped.items())
     lines = (f"{name}={value}\n" for name, value in variables.items() if name not in escaped)
     return {variables_id + _FOR_SYSTEMD: for_systemd, variables_id: "".join(lines)}

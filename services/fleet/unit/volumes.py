@@ -30,6 +30,7 @@ _COMMON_NAME = re.compile(r"(?:\w|%p)(?:[\w.-]|%p)*:/[^:]")
 _ENGINE = re.compile(r"\b(?:docker|podman|rkt)\b")
 _FROM_FLEETCTL = "/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split "
 _FROM_GEAR = "/usr/bin/gear prepare-unit "
+"""The commands by which a generated unit is recognized begin with one of these two texts."""
 _WORD = re.compile(r'"(?:[^"\\]|\\.)*"|\S+')
 
 
@@ -54,11 +55,13 @@ def name_for(unit_name: str, path: str = "") -> str:
 
 
 def holds_data(volume: str) -> bool:
-    """Return whether a value of `--volume`, such as `/srv/db:/data:rw`, lets a container store."""
+    """Return whether a value of `--volume`, such as `/srv/db:/data:rw`, can hold data."""
     source, _, rest = volume.partition(":")
     target, _, flags = rest.partition(":")
     is_read_only = not {"ro", "O"}.isdisjoint(flags.split(","))  # "O" is a temporary overlay.
     is_socket = source.endswith(_SOCKET) or target.endswith(_SOCKET)
+    # The text may belong to another `-v`, as in `curl -v http://host`. A real volume's target is an
+    # absolute path, or begins with a variable or a specifier.
     is_mount = bool(source) and target.startswith(("/", "$", "%")) and "://" not in volume
     return is_mount and not (is_read_only or is_socket or _WITHOUT_DATA.fullmatch(source))
 
@@ -76,7 +79,10 @@ def has_common_name(options: Sequence[Option]) -> bool:
 
 
 def mounted(options: Sequence[Option]) -> Iterator[str]:
-    """Yield what a unit mounts, each as a value of `--volume`."""
+    """Yield what a unit mounts, each as a value of `--volume`.
+
+    A setting that names no target, such as `--volumes-from`, gets `/` as a placeholder.
+    """
     lines = [(option.name, joined(option.value)) for option in options]
     commands = [value for name, value in lines if name.startswith("ExecStart")]
     if any(map(_ENGINE.search, commands)):

@@ -24,7 +24,7 @@ def main(argv: Sequence[str]) -> int:
     if not failure:
         return 0
     for workload, cause in failure.causes.items():
-        print(f"<3>UNHEALTHY: {workload} {cause}")
+        print(f"<3>UNHEALTHY: {workload} {cause}")  # `<3>` makes it an error in the journal.
     return 1
 
 

@@ -43,7 +43,13 @@ class EngineView:
     is_starting: bool = False
 
     def listed(self, *, starts_at_boot: bool) -> Iterator[Workload]:
-        """Yield the containers. A unit's container is left to its unit, except for its health."""
+        """Yield the containers as workloads.
+
+        A container that has a unit is judged through that unit, so it is yielded only if it has a
+        health check. `starts_at_boot` says whether the engine starts the containers that have a
+        policy. Those are recorded with the directory of their files, by which `observe` tells a
+        container that the engine has lost from one that was removed.
+        """
         for name, container in self.containers.items():
             if starts_at_boot and _has_policy(container) and not _unit(container):
                 directory = container.get("StaticDir") or os.path.dirname(container["HostnamePath"])
@@ -85,7 +91,8 @@ class EngineView:
 
     def _was_stopped(self, container: Inspection) -> bool:
         state = container["State"]
-        # With this policy, a stop before the reboot, as by a drain hook, lasts only until the boot.
+        # The policy `always` starts a container at boot even if it was stopped before, as by a
+        # drain hook. So only a stop in this boot counts.
         is_always = container["HostConfig"]["RestartPolicy"]["Name"] == "always"
         if is_always and not self._time(container, "FinishedAt"):
             return False

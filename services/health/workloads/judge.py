@@ -26,7 +26,7 @@ GRACE_S = 120
 LONGEST_WAIT_S = 24 * 3600
 """The limit for workloads that have no start timeout."""
 MAX_FALSE_ALARMS = 2
-"""A workload that has failed on both releases this often evidently survives no reboot."""
+"""A failure on both releases is a *false alarm*. After so many, a workload no longer counts."""
 MAX_BOOTS = 3
 """The boot loader's attempts. If it then starts the release again, it has no other."""
 
@@ -101,6 +101,8 @@ def judge(
         is_early_attempt = len(attempts.get(workload, ())) <= _ATTEMPTS
         if seen.phase is Phase.STARTING and is_early_attempt:
             deadline = now + GRACE_S
+        # One that is starting, or has not yet run for long enough, is waited for even after the
+        # deadline, unless this is a late attempt that began after it.
         if seen.phase is not Phase.DOWN and (is_early_attempt or seen.started < deadline):
             may_come_back = True
     if missing and (now < deadline or may_come_back) and now < LONGEST_WAIT_S:
@@ -134,7 +136,11 @@ def counted(workloads: Collection[Workload], findings: Findings) -> list[Workloa
 def after_trial(
     findings: Findings, version: str, failed: Mapping[Workload, str], running: Collection[Workload]
 ) -> Findings:
-    """Return the findings after one boot of a new release. With a failure, that boot has failed."""
+    """Return the findings after one boot of a new release. With a failure, that boot has failed.
+
+    The false alarms of the workloads that are `running` are forgotten. After `MAX_BOOTS` failed
+    boots, the release is accepted, because there is none to fall back to.
+    """
     alarms = {key: count for key, count in findings.false_alarms.items() if key not in running}
     earlier = findings.failure
     boots = earlier.boots + 1 if earlier and earlier.version == version else 1

@@ -57,6 +57,7 @@ def record(host: WorkloadHost, files: WorkloadFiles) -> Record:
         for workload, seen in observations.items()
         if judge.is_steady(seen, now) or (seen.is_unreadable and workload in known)
     )
+    # An earlier update's failure is forgotten, but the false alarms are kept.
     files.save_findings(replace(files.findings(), failure=None))
     new_record = Record(host.version, steady)
     files.save_record(new_record)
@@ -78,6 +79,7 @@ def check(host: WorkloadHost, files: WorkloadFiles) -> Failure | None:
     counted = judge.counted(recorded, findings)
     failed, running = _wait_for(host, counted, judge.STEADY_S)
     now = host.now()
+    # Those with too many false alarms are not waited for, but count again once they run.
     uncounted = host.observe([workload for workload in recorded if workload not in counted])
     running |= {workload for workload, seen in uncounted.items() if judge.is_steady(seen, now)}
     updated = judge.after_trial(findings, host.version, failed, running)
