@@ -72,6 +72,7 @@ def _install(release: Mapping[str, str]) -> None:
     receipt = hashlib.sha256(label.encode() + wanted.encode()).hexdigest()
     facts = {disk: _inspect(disk) for disk in disks}
     action = decision.decide(list(facts.values()), receipt, erase=wanted.erase)
+    # A mirror that is installed already may start although it has lost a disk.
     if missing and action is not Action.START_INSTALLED:
         raise StrakeError(f"this machine has no disk {missing[0]} besides the installer")
     if action is Action.REFUSE:
@@ -157,6 +158,7 @@ def _block_devices(device: Path) -> list[dict[str, Any]]:
 
 
 def _partitions(disk: Path) -> list[dict[str, Any]]:
+    """Return the partitions in their order on the disk. On an installed disk, the ESP is first."""
     found = (row for row in _block_devices(disk) if row["start"] is not None)
     return sorted(found, key=lambda row: row["start"])
 
@@ -174,6 +176,7 @@ def _inspect(disk: Path) -> DiskFacts:
     return DiskFacts(
         is_blank=starts_with_zeros and not _signatures(disk),
         partitions=tuple(row["partlabel"] or "" for row in partitions),
+        # A RAID signature alone is no data: a mirror has it before any file system is made on it.
         has_state=state is not None and bool(_signatures(state) - {"linux_raid_member"}),
         receipt=receipt,
     )
@@ -252,6 +255,7 @@ def _say(text: str) -> None:
     """Show a line on the screen and the serial port, and at each login."""
     _MOTD.parent.mkdir(exist_ok=True)
     _MOTD.write_text(f"{text}\n")
+    # The kernel prints a message of level 0 on every console, and refuses a long one.
     with suppress(OSError):
         Path("/dev/kmsg").write_text(f"<0>installer: {text[:800]}\n")
 

@@ -24,6 +24,7 @@ from dataclasses import dataclass
 
 _OWN_PARTITIONS = ("ESP", "ROOT-A", "ROOT-B", "OEM")
 _STATE_LABELS = ("STATE", "MIRROR")
+"""The last partition is STATE, or MIRROR on a disk that is part of a mirror."""
 
 
 class Action(enum.Enum):

@@ -139,7 +139,7 @@ def locate(iso: BinaryIO) -> tuple[int, int]:
     position = 0
     while position + _RECORD.size <= len(records):
         length, sector, size, name_length = _RECORD.unpack_from(records, position)
-        name = records[position + _RECORD.size :][:name_length]
+        name = records[position + _RECORD.size :][:name_length]  # It may end in a version, `;1`.
         if length and name.partition(b";")[0] == _FILE and size <= MAX_BYTES:
             return sector * _SECTOR, size
         # No record crosses the end of a sector, so the rest of a sector may be zeros. A length of 0

@@ -65,7 +65,10 @@ class Family(NamedTuple):
 
 
 class ObservedFamily:
-    """A family that accumulates observations. Without labels, it is exported from the start."""
+    """A family that accumulates observations. Without labels, it is exported from the start.
+
+    `names` are the names of its labels. With `bounds`, it is a histogram.
+    """
 
     def __init__(self, names: tuple[str, ...], bounds: tuple[float, ...]) -> None:
         self._names = names
@@ -74,7 +77,7 @@ class ObservedFamily:
         self.histograms = defaultdict[tuple[str, ...], Histogram](partial(Histogram, bounds))
         """The histograms by label values, if the family has bucket bounds."""
         if not names:
-            self.observe(0, (), times=0)
+            self.observe(0, (), times=0)  # This creates the only series, with nothing counted.
 
     def observe(self, value: float, labels: tuple[str, ...], times: int = 1) -> None:
         """Add a value to the counter or gauge, or record it in the histogram."""
@@ -141,6 +144,7 @@ def format_number(value: float) -> str:
 
 
 def _exponent(value: float) -> str:
+    """Format a number with an exponent and without trailing zeros: 1500000 gives `1.5e+06`."""
     mantissa, _, power = f"{value:.17e}".partition("e")
     short = repr(float(mantissa)).removesuffix(".0")
     return f"{short}e{int(power):+03d}"

@@ -37,6 +37,7 @@ _LINES = 10
 _PROBE_PAUSE_S = 30
 _STARTERS = {Kind.PODMAN: "podman-restart.service", Kind.DOCKER: "docker-restart.service"}
 _BOOT_COUNT = ("sys/firmware/efi/efivars/LoaderBootCountPath-*", "run/strake/boot-count")
+"""One of these exists while the boot loader counts this boot as an attempt: UEFI's, or BIOS's."""
 _UNREADABLE = (StrakeError, ValueError, LookupError)
 _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
 
@@ -97,7 +98,7 @@ class ThisMachine:
             with suppress(*_UNREADABLE):  # `observe` reports a manager that does not respond.
                 manager = _manager(user)
                 if manager.state("sockets.target") != "active":
-                    continue
+                    continue  # Its sockets may not listen yet. A later call tries again.
                 for daemon in units.waiting_for_client(group, manager):
                     argv = (*_systemctl(user), "start", "--no-block", "--", daemon.name)
                     proc.run(argv, check=False, timeout=_TIMEOUT_S)

@@ -1,4 +1,12 @@
-"""Observe the units of the system's or a user's systemd as workloads."""
+"""Observe the units of the system's or a user's systemd as workloads.
+
+`RECORD_UNIT` records the workloads once more while it stops, at the shutdown before an update. So
+its state "deactivating" means that the machine is shutting down. `CHECK_UNIT` checks the workloads
+in the next boot.
+
+`manager.time(name, event)` is 0 if the event has not happened in this boot. "InactiveExit" is when
+the last start began, "ActiveEnter" when it succeeded, and "ActiveExit" when the last stop began.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +48,12 @@ _NOT_EXPECTED = Observation(Phase.NOT_EXPECTED)
 
 
 def listed(manager: ServiceManager) -> Iterator[Workload]:
-    """Yield the units that are not inactive, except scheduled jobs, and the finished boot jobs."""
+    """Yield the units that may be workloads.
+
+    These are the units that are not inactive, the oneshot services that have succeeded at boot, and
+    the units that the shutdown has just stopped. Transient units are left out, and so are jobs that
+    only a timer or a path unit starts.
+    """
     manager.load(_BOOT_TARGETS)
     enabled = [name for target in _BOOT_TARGETS for name in manager.related(target, "Wants")]
     manager.load(enabled)
@@ -72,7 +85,10 @@ def waiting_for_client(workloads: Collection[Workload], manager: ServiceManager)
 
 
 def _source(name: str, manager: ServiceManager) -> str:
-    """Return the owner's file that a unit is generated from, or the link that enables it."""
+    """Return the owner's file that a unit is generated from, the link that enables it, or "".
+
+    If that path still exists after the update, the owner has not removed the unit on purpose.
+    """
     values = manager[name]
     if _QUADLET_DIRECTORY in values["SourcePath"] or values["SourcePath"] == _FSTAB:
         return values["SourcePath"]
@@ -81,7 +97,8 @@ def _source(name: str, manager: ServiceManager) -> str:
     for target in manager.related(name, "WantedBy"):
         link = f"{_OWNERS_UNITS}{target}.wants/{name}"
         is_active_target = target.endswith(".target") and target in manager.listed
-        # The owner may have started a target of their own by hand.
+        # Only a target of the image counts. One of the owner's may have been started by hand, and
+        # would then not start the unit at the next boot.
         is_vendors = is_active_target and manager[target]["FragmentPath"].startswith("/usr/")
         if is_vendors and os.path.exists(link):
             return link
@@ -114,6 +131,7 @@ def _observe(workload: Workload, manager: ServiceManager, uid: int | None) -> Ob
     cause = _why_not_loaded(workload, manager) or _why_down(workload, manager, uid)
     if cause:
         return Observation(Phase.DOWN, cause, started)
+    # A socket's daemon may exit when it has no clients. Having started shows that it works.
     is_idle = started and _is_socket_daemon(name, manager)
     return Observation(Phase.RUNNING, started=started) if is_idle else _NOT_EXPECTED
 
@@ -122,6 +140,8 @@ def _observe_running(name: str, manager: ServiceManager, started: float) -> Obse
     values = manager[name]
     restarts = int(values.get("NRestarts") or 0)
     has_process = name.endswith(".service") and values["SubState"] != "exited"
+    # A service that starts on demand may end at any time. So it need not stay up for a while to
+    # count as running, unless it has been restarted.
     is_brief = _starts_on_demand(name, manager) and not _is_socket_daemon(name, manager)
     can_crash = has_process and (restarts or not is_brief)
     since = manager.time(name, "ActiveEnter") if can_crash else None

@@ -146,6 +146,8 @@ class Client:
             for platform in workers[0].platforms
         )
         labels = workers[0].labels
+        # A dockerd behind TLS is recognized only by its worker's label. It names a snapshotter only
+        # if it uses the containerd image store.
         is_docker = self._connection.is_docker or f"{_LABEL}.moby.host-gateway-ip" in labels
         return Daemon(
             platforms=tuple(dict.fromkeys(platforms)),
@@ -262,7 +264,10 @@ def _fill(
 
 @contextmanager
 def _resources() -> Iterator[ExitStack]:
-    """Yield a stack whose files, when they are closed, do not hide the error of a failed build."""
+    """Yield an `ExitStack` for the files of a build.
+
+    If the build fails, an OSError from closing them is dropped, so that it does not hide the cause.
+    """
     stack = ExitStack()
     try:
         yield stack

@@ -258,7 +258,7 @@ def _relay(connect: Callable[[], socket.socket]) -> Iterator[str]:
             yield path
         finally:
             with suppress(OSError):
-                listener.shutdown(socket.SHUT_RDWR)
+                listener.shutdown(socket.SHUT_RDWR)  # Unlike closing, this ends a waiting `accept`.
             os.close(handle)
 
 

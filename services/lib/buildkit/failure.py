@@ -45,6 +45,7 @@ class Recorder:
         if isinstance(event, Log):
             self._logs[event.step] += self._lines.feed(event)
         elif isinstance(event, Step) and event.error and "context canceled" not in event.error:
+            # "context canceled" is the error of a step that was stopped because another failed.
             self._failed = self._failed or event.id
 
     def log(self) -> tuple[str, ...]:
@@ -63,6 +64,8 @@ def explain(
     location = _location(details, names)
     evidence = "\n".join((message, *log[-1:]))
     hints = (hint for pattern, hint in _HINTS.items() if re.search(pattern, evidence))
+    # If a step's own command has failed, its text or output may match a hint by chance. So it gets
+    # none, unless the program could not be executed at all.
     is_failed_command = "did not complete" in message and "exec format" not in evidence
     hint = "" if is_failed_command else next(hints, "")
     if location:

@@ -12,6 +12,10 @@ _TYPES = {
     stat.S_IFBLK: 1 << 26,
     stat.S_IFIFO: 1 << 25,
 }
+"""Go's bits for each file type.
+
+A character device has the bit of a block device too, so `from_go` must try it first.
+"""
 _FLAGS = {stat.S_ISUID: 1 << 23, stat.S_ISGID: 1 << 22, stat.S_ISVTX: 1 << 20}
 
 

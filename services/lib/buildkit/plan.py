@@ -28,6 +28,7 @@ from services.lib.text import textfile
 _FILE_NAMES = ("Dockerfile", "dockerfile", "Containerfile")
 _URL = re.compile(r"(?:https?|git|ssh)://|[\w.-]+@[\w.-]+:")
 _COMMENT = re.compile(rb"^(?:\xef\xbb\xbf)?[ \t]*#[^\n\0]*", re.MULTILINE)
+"""A comment line, which may follow a UTF-8 byte order mark."""
 _IMAGES = ("oci", "docker", "image", "registry")
 _LAYOUT_STORE = "export"
 _FALSE = ("false", "0", "f")
@@ -69,8 +70,11 @@ class SolvePlan:
     def __init__(self, daemon: Daemon, resources: ExitStack) -> None:
         self.request = SolveRequest(ref=os.urandom(12).hex(), session=os.urandom(12).hex())
         self.directories: dict[str, Path] = {}
+        """The directories that the daemon may copy, by the name under which it asks for them."""
         self.stores: dict[str, Store] = {}
+        """The OCI layouts that the daemon may read or write, by the ID that it uses."""
         self.targets: dict[int, Target] = {}
+        """Where the archives and directories that the daemon delivers go, by output index."""
         self.file_names: dict[str, str] = {}
         """The user's name of the Dockerfile, by the daemon's."""
         self.notices: list[str] = []
@@ -132,6 +136,7 @@ class SolvePlan:
         if spec.no_cache:
             attrs["no-cache"] = "" if spec.no_cache is True else ",".join(spec.no_cache)
         for name, source in spec.contexts.items():
+            # The frontend looks a context up by its short name, such as `alpine`.
             short = re.sub(r"^docker\.io/(?:library/)?|:latest$", "", name)
             attrs[f"context:{short}"] = self._named_context(name, source)
         self.request.frontend = "dockerfile.v0"
@@ -147,6 +152,11 @@ class SolvePlan:
         return network
 
     def _sources(self, spec: Dockerfile) -> dict[str, str]:
+        """Offer the local files, and return the options that name the context and the Dockerfile.
+
+        `dockerfilekey` makes the daemon take the Dockerfile from the client although the context is
+        a URL.
+        """
         if isinstance(spec.context, str) and is_url(spec.context):
             if spec.text is None:
                 return {"context": spec.context, "filename": str(spec.file or _FILE_NAMES[0])}
@@ -189,6 +199,10 @@ class SolvePlan:
         self.directories[name] = directory
 
     def _named_context(self, name: str, source: Path | OciLayout | str) -> str:
+        """Offer a context that `FROM` or `COPY --from` names, and return the daemon's URL for it.
+
+        A directory's name gets a `_`, so that it cannot clash with "context" or "dockerfile".
+        """
         if isinstance(source, str):
             return source
         if isinstance(source, Path):
@@ -220,7 +234,7 @@ class SolvePlan:
             )
         else:
             self._deliver(output, attrs)
-        if not self.request.exporters:
+        if not self.request.exporters:  # Before 0.13, BuildKit reads only these fields.
             self.request.exporter = kind
             self.request.exporter_attrs.update(attrs)
         self.request.exporters.add(type=kind, attrs=attrs)
@@ -350,7 +364,7 @@ def _checked_text(data: bytes, name: Path | str) -> bytes:
     BuildKit does not check this. Patterns in another encoding would silently exclude nothing. CRLF
     is kept, because it is part of a here-document's content.
     """
-    if b"\n" not in data:
+    if b"\n" not in data:  # Its lines may end in CR alone.
         data = data.replace(b"\r", b"\n")
     textfile.decode(_COMMENT.sub(b"", data), str(name), BuildKitError)
     return data

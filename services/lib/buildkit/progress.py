@@ -117,6 +117,7 @@ class PlainProgress:
         self._numbers: dict[str, int] = {}
         self._shown: set[tuple[str, ...]] = set()
         self._unfinished: set[str] = set()
+        """The steps that have printed a line since their last DONE or CACHED."""
         self._task_times: dict[tuple[str, str], float] = {}
 
     def __call__(self, event: Event) -> None:

@@ -47,7 +47,7 @@ def methods(targets: Mapping[int, Target], delivered: set[int]) -> list[Method]:
             with writing(target):
                 await _receive_tree(call, target)
             delivered.add(index)
-            # The daemon answers FIN with FIN, unless it ends the call first.
+            # FIN ends the transfer. The daemon answers with FIN, unless it ends the call first.
             call.write(Packet(type=Packet.FIN).SerializeToString())
             await call.receive()
         else:
@@ -69,7 +69,7 @@ async def _receive_tree(call: StreamCall, top: Path) -> None:
             packet = Packet.FromString(message)
             if packet.type == Packet.DATA:
                 writer.write(packet.id, packet.data)
-            elif packet.type != Packet.STAT:
+            elif packet.type != Packet.STAT:  # The data of an ERROR packet is its message.
                 raise GrpcError(Status.UNKNOWN, packet.data.decode(errors="replace"))
             elif not packet.HasField("stat"):
                 is_listing_complete = True
@@ -84,7 +84,11 @@ async def _receive_tree(call: StreamCall, top: Path) -> None:
 
 
 class TreeWriter:
-    """Creates entries below a directory. It never follows a symbolic link below that directory."""
+    """Creates entries below a directory. It never follows a symbolic link below that directory.
+
+    Entries are numbered in the order of their arrival. A regular file with a `link` is a hard link
+    to an earlier entry.
+    """
 
     def __init__(self, top: Path) -> None:
         top.mkdir(parents=True, exist_ok=True)
@@ -119,7 +123,7 @@ class TreeWriter:
                     f"{path} is a directory, but the result has a file there",
                     "remove it, or choose another destination",
                 )
-            path.chmod(path.stat().st_mode | 0o700)
+            path.chmod(path.stat().st_mode | 0o700)  # It must be writable until `finish`.
             return None
         if kind == stat.S_IFDIR:
             path.unlink(missing_ok=True)

@@ -48,7 +48,9 @@ class _Sender:
     def __init__(self, call: StreamCall) -> None:
         self._call = call
         self._files: dict[int, str] = {}
+        """The paths whose content the daemon may request, by their position in the list."""
         self._first_links: dict[tuple[int, int], bytes] = {}
+        """The first name of each hard-linked file, by device and inode. Later ones link to it."""
         self._sent = 0
 
     async def run(self, entries: Iterator[WalkedFile]) -> None:
@@ -87,7 +89,7 @@ class _Sender:
             info.major = os.major(status.st_rdev)
             info.minor = os.minor(status.st_rdev)
         elif kind == stat.S_IFSOCK:
-            self._files[number] = os.devnull
+            self._files[number] = os.devnull  # A socket is sent as an empty regular file.
         elif kind == stat.S_IFREG:
             self._files[number] = entry.path
             if status.st_nlink > 1:

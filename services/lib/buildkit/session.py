@@ -39,6 +39,7 @@ _LIMITS = Limits(
     stall_timeout=_UNLIMITED,
     handshake_timeout=_UNLIMITED,
 )
+"""The server's defences against abusive clients are relaxed, since its only peer is the daemon."""
 _SERVING = b"\x08\x01"
 """A serialised `grpc.health.v1.HealthCheckResponse` with the status SERVING."""
 
@@ -124,7 +125,7 @@ class Session:
 
 def file_error(error: OSError) -> BuildKitError:
     """Return the error for a local file that cannot be read or written."""
-    name = error.filename2 or error.filename
+    name = error.filename2 or error.filename  # The former is the target of a rename or a link.
     return BuildKitError(f"{name}: {error.strerror}" if name else error.strerror or str(error))
 
 

@@ -30,10 +30,13 @@ def walk(
     """
     try:
         followed = follow_links(top, follow)
+        # "." stands for the whole tree, so it must not narrow the selection.
         includes = Matcher([*include, *(() if "." in followed else followed)])
         excludes = Matcher(exclude)
     except PatternError as error:
         raise BuildKitError(error.message, error.hint) from None
+    # The open directories that are not selected themselves. They are yielded only once an entry
+    # below them is.
     skipped_parents: list[WalkedFile] = []
     # Each open directory has its path, its remaining entries, and the states of both matchers.
     stack = [("", _listing(top), 0, 0)]
@@ -52,6 +55,7 @@ def walk(
                 yield from skipped_parents
                 skipped_parents.clear()
                 yield path, entry
+            # A directory that is not selected is entered only if a pattern may select a path in it.
             if (
                 entry.is_dir(follow_symlinks=False)
                 and (is_included or includes.may_change_below(path, selected=False))
@@ -90,6 +94,8 @@ def follow_links(top: str, paths: Iterable[str]) -> list[str]:
         if path in seen or depth > _MAX_LINKS:
             continue
         seen.add(path)
+        # Find the first link on the way. If `a` links to `b`, the path `a/x` gives the pattern `a`,
+        # and the search goes on with `b/x`. A path without links is a pattern itself.
         names = path.split("/")
         for count in range(1, len(names) + 1):
             head = "/".join(names[:count])

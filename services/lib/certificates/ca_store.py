@@ -39,6 +39,7 @@ _BLOCK = re.compile(
     rb"([A-Za-z0-9+/=\s]*)-----END \2CERTIFICATE-----"
 )
 _DER_SEQUENCE = b"\x30\x82"
+"""How a DER certificate begins: the tag of a SEQUENCE, and the mark of a two-byte length."""
 
 
 class CertificateError(StrakeError):
@@ -134,6 +135,9 @@ def link_name(path: str) -> str:
 
 def links(sources: Iterable[Source], taken: Collection[str] = ()) -> dict[str, str]:
     """Return the targets of the store's symlinks by name, avoiding the names in `taken`.
+
+    A source outside `STORE` gets a NAME.pem link. Every source gets the subject hash links, such as
+    `4042bcee.0`, which lead to its name in `STORE`.
 
     Raises:
         ProgramError: openssl failed.

@@ -8,6 +8,7 @@ from __future__ import annotations
 _LONG_FORM = 0x80
 """If the length byte has this bit, its other bits count the bytes that hold the length."""
 _VERSION_TAG = 0xA0
+"""The tag of a certificate's optional first field, its version."""
 
 
 def split(data: bytes) -> tuple[bytes, bytes]:

@@ -12,15 +12,18 @@ from services.lib.release.architectures import Architecture
 _SECTOR = 0x200
 _PAGE = 0x1000
 _PE_AT = 0x40
+"""The offset of the PE header. It follows the DOS header, whose last four bytes hold this value."""
 _OPTIONAL = struct.Struct("<H2x5IQ2I6H4I2H4Q2I128x")
 """The optional header of PE32+, with 16 empty data directories."""
 _SECTION = struct.Struct("<8s4I12xI")
+"""A section header: its name, its size and address in memory, then in the file, and its flags."""
 _EXECUTABLE = 0x22
 _PE32_PLUS = 0x20B
 _EFI_APPLICATION = 10
 _NX_COMPATIBLE = 0x100
 _CODE = 0x60000020
 _DATA = 0x40000040
+"""`_CODE` and `_DATA` are the flags of a readable section of code, and of one of data."""
 _MACHINES = {
     architectures.X86_64: (0x8664, bytes.fromhex("48b80300000000000080c3")),
     architectures.ARM64: (0xAA64, bytes.fromhex("600080d20000f0f2c0035fd6")),
@@ -30,6 +33,7 @@ _SBAT = (
     b"sbat,1,SBAT Version,sbat,1,https://github.com/rhboot/shim/blob/main/SBAT.md\n"
     b"uki-addon,1,UKI Addon,addon,1,https://uapi-group.org/specifications/\n"
 )
+"""The revocation metadata (SBAT) that the shim requires of a file that it verifies."""
 
 
 def build(arguments: str, architecture: Architecture = architectures.DEFAULT) -> bytes:

@@ -19,6 +19,7 @@ TPM_TOKEN = "systemd-tpm2"
 RECOVERY_TOKEN = "systemd-recovery"
 
 _HEADER = struct.Struct(">6sHQ")
+"""The magic, the version, and the size of the binary header plus the JSON area that follows it."""
 _BINARY_HEADER_BYTES = 4096
 _MAX_HEADER_BYTES = 4 << 20
 

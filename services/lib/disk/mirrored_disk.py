@@ -1,7 +1,8 @@
 """What a machine with a mirrored system disk shows of it. See `services.update.mirrored_disk`.
 
-The array and the primary disk are each named by the one file in a directory, because udev's rules
-can test for a file, and a shell can list it without starting a program.
+The name of the md array is recorded as the name of an empty file, such as `DIRECTORY`/array/md127,
+and that of the primary disk likewise. udev's rules can test for such a file, and a shell can list
+it without starting a program.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ _ROOT = Path("/")
 class MemberState(NamedTuple):
     """A member of a running array, with the kernel's names for it and for its disk.
 
-    `disk` is empty if the disk is gone. `role` is None for a spare, or a member that has failed.
+    `disk` is empty if the disk is gone. `role` is the number of its slot in the array. It is None
+    for a spare, or a member that has failed.
     """
 
     partition: str

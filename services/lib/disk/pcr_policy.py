@@ -61,6 +61,8 @@ def signature_section(key: bytes, digest: bytes, signature: bytes) -> bytes:
 
 def fingerprint(key: bytes) -> str:
     """Return systemd's fingerprint of an RSA public key in PEM: the SHA-256 of its PKCS#1 form."""
+    # Without its BEGIN and END lines, the key is a SubjectPublicKeyInfo: a SEQUENCE of the
+    # algorithm and a BIT STRING with the PKCS#1 form.
     data = base64.b64decode(b"".join(line for line in key.splitlines() if b"-" not in line))
     info, _ = der.split(data)
     _, after_algorithm = der.split(info)

@@ -11,6 +11,7 @@ BIOS_SECTION = ".bios"
 """The section with which the loader of a BIOS machine finds the kernel in a UKI."""
 
 _PE_AT = 0x3C
+"""Where the DOS header holds the offset of the PE signature and the COFF header."""
 _SYMBOL_BYTES = 18
 _MAX_NAME_BYTES = 64
 _COFF = struct.Struct("<4sHHIIIHH")
@@ -49,7 +50,8 @@ def sections(image: BinaryIO) -> dict[str, Section]:
         table = list(_SECTION.iter_unpack(image.read(section_count * _SECTION.size)))
     except struct.error as error:
         raise ValueError("truncated") from error
-    strings_at = symbols_at + symbol_count * _SYMBOL_BYTES
+    strings_at = symbols_at + symbol_count * _SYMBOL_BYTES  # The string table follows the symbols.
+    # The file pads a section to its alignment, so `stored` may exceed the real `size`.
     return {
         _name(name.rstrip(b"\0"), image, strings_at): Section(offset, min(size, stored), size)
         for name, size, _, stored, offset, *_ in reversed(table)

@@ -153,7 +153,11 @@ class _Download:
         return headers
 
     def _is_complete(self, span: body.ByteRange) -> bool:
-        """Return whether a response was the last. Raises HttpError if it has ended early."""
+        """Return whether a response was the last. Raises HttpError if it has ended early.
+
+        A server may send less than the requested range. Another request is needed only if the
+        response declares its end, and the wanted range or the file is known to go on after that.
+        """
         known_ends = [end for end in (self._end, span.total) if end is not None]
         if span.end is None or not known_ends or self._offset >= min(known_ends):
             return True
@@ -164,7 +168,11 @@ class _Download:
         return False
 
     def _is_usable(self, span: body.ByteRange, is_whole: bool) -> bool:
-        """Return whether a response leads on from the current offset, without too much waste."""
+        """Return whether a response leads on from the current offset, without too much waste.
+
+        `lead` is the number of bytes at its start that are not wanted. The whole file is accepted
+        only if the whole file is being downloaded.
+        """
         lead = self._offset - span.first
         if lead > 0:
             self._repeats += 1
@@ -192,10 +200,15 @@ class _Download:
                 return
 
     def _prepare_retry(self, error: HttpError, *, advanced: bool) -> bool:
-        """Wait until another request makes sense. Return False if none does."""
+        """Wait until another request makes sense. Return False if none does.
+
+        `advanced` says whether the failed request has brought new bytes. If so, a broken or stalled
+        connection is retried at once, and the count of retries starts again.
+        """
         if isinstance(error, StatusError):
             if not error.transient:
-                # A cache may remember an error from before the file was published.
+                # A cache may remember an error from before the file was published. So an error with
+                # the header `Age`, which comes from a cache, is retried once past the caches.
                 retry = "Age" in error.headers and not self._bypass_caches
                 self._bypass_caches = True
                 return retry

@@ -90,7 +90,10 @@ class NoRangesError(HttpError):
 
 @contextmanager
 def translated(url: str, timeout: float | None, *, connected: bool = True) -> Iterator[None]:
-    """Raise the errors of sockets, TLS and `http.client` as `HttpError`."""
+    """Raise the errors of sockets, TLS and `http.client` as `HttpError`.
+
+    Every HttpError from the block, including one that it raises itself, gets `connected`.
+    """
     try:
         try:
             yield
