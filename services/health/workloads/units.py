@@ -1,8 +1,8 @@
 """Observe the units of the system's or a user's systemd as workloads.
 
-`RECORD_UNIT` records the workloads once more while it stops, at the shutdown before an update. So
-its state "deactivating" means that the machine is shutting down. `CHECK_UNIT` checks the workloads
-in the next boot.
+`RECORD_UNIT` records the workloads once more while it stops, just before an update's reboot. So
+while it is "deactivating", the machine may be shutting down. `CHECK_UNIT` checks the workloads in
+the next boot.
 
 `manager.time(name, event)` is 0 if the event has not happened in this boot. "InactiveExit" is when
 the last start began, "ActiveEnter" when it succeeded, and "ActiveExit" when the last stop began.

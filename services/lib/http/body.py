@@ -22,6 +22,10 @@ _WEB_PAGE = re.compile(
 _TITLE = re.compile(rb"<title[^>]*>([^<]+)", re.I)
 _MAGIC = {b"\x1f\x8b\x08": "gzip", b"\x28\xb5\x2f\xfd": "zstd"}
 _NEVER_COMPRESSED = (".json", ".efi", ".root", "difference")
+"""How the names end of those files of a release repository that never begin with a `_MAGIC`.
+
+They are metadata, kernel images, root file systems and deltas.
+"""
 
 
 @dataclass(frozen=True, slots=True)

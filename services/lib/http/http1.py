@@ -127,7 +127,7 @@ class ResponseParser:
 
     def _parse(self) -> Generator[None]:
         response = yield from self._status_and_headers()
-        while response.status < 200:
+        while response.status < 200:  # Interim responses, such as 100 Continue, are skipped.
             response = yield from self._status_and_headers()
         self.response = response
         if response.status not in _WITHOUT_BODY:
@@ -178,6 +178,7 @@ class ResponseParser:
                 break
             yield from self._exactly(size)
             yield from self._line()
+        # Trailers and an empty line follow the last chunk. They are read like headers, and dropped.
         while not self._buffer and not self._closed:
             yield
         if self._buffer:  # Some servers close the connection in place of the final empty line.
@@ -251,6 +252,7 @@ class AsyncConnection:
         self._writer = writer
         self._parser = ResponseParser()
         self._first_part = b""
+        """The part of the body that arrived together with the headers."""
 
     @property
     def usable(self) -> bool:

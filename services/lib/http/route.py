@@ -62,6 +62,8 @@ class Response(http.client.HTTPResponse):
             HttpError: the connection failed, or ended before the body did.
         """
         size = 0
+        # `self.length` is the number of bytes still to come, or None without a Content-Length. So a
+        # body that is declared too large fails before it is read.
         while limit is None or size + (self.length or 0) <= limit:
             with translated(self.url, self._socket.gettimeout()):
                 chunk = self.read1(_CHUNK)
@@ -118,6 +120,7 @@ class Route:
                 except OSError as error:
                     raise connection_error(self.url.geturl(), error, str(self.proxy)) from error
             if self.url.scheme == "https" and isinstance(sock, ssl.SSLSocket):
+                # The proxy uses TLS, and `wrap_socket` cannot add a second layer.
                 sock = cast(socket.socket, _InnerTls(sock, self.tls(), host))
             elif self.url.scheme == "https":
                 sock = self.tls().wrap_socket(sock, server_hostname=host)

@@ -1,6 +1,7 @@
 """The client side of SOCKS 4, 4a and 5 (RFC 1928), with user and password (RFC 1929).
 
-The schemes are curl's: with `socks4a` and `socks5h`, the proxy resolves the host name.
+The schemes are curl's: with `socks4a` and `socks5h`, the proxy resolves the host name. Plain
+`socks` means `socks4`.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ def _connect_4(proxy: socket.socket, host: str, port: int, user: str) -> None:
         name = host.encode("idna") + b"\0"
     proxy.sendall(struct.pack(">BBH", 4, _CONNECT, port) + address + user.encode() + b"\0" + name)
     version, result = _receive(proxy, 8)[:2]
-    if version != 0:
+    if version != 0:  # The reply of SOCKS 4 begins with 0, and not with 4.
         raise SocksError("it is not a SOCKS 4 proxy")
     if result != _GRANTED_4:
         raise SocksError(f"it refused the connection with code {result}")

@@ -38,16 +38,21 @@ _V3_FLAGS = frozenset(
 )
 
 _V2_SIGNS = re.compile(r":4001\b|/v2/keys\b|\betcd2\.service\b|\bETCDCTL_(?:PEERS|CA_FILE)=")
+"""What only units for v2 contain: its client port, its URLs, its unit and its variables."""
 _CALL = re.compile(r"(?<![\w./-])(?:/usr/bin/|/bin/)?etcdctl[ \t]+(?=([^;&|`)\n]{0,500})(.?))")
 """A call of etcdctl. The groups are its arguments, and the character that ends them."""
 _COMMAND_START = re.compile(r"[;&|`\n]|\$\(")
 _ELSEWHERE = re.compile(r"\b(?:docker|podman|rkt|kubectl|ssh|echo)\s")
 """Commands after which `etcdctl` is another machine's or container's program, or mere text."""
 _CAPTURE = re.compile(r"(?:`|\$\()\s*\Z")
+"""The start of a command substitution, at the end of the text before a call."""
 _COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _SCRIPT = re.compile(r"(?<![\w.$/-])/[\w./-]+")
+"""An absolute path, which may name a script."""
 _SOURCED = re.compile(r"""(?:^|[\s;&"'])(?:source|\.)[ \t]+["']?([/$%][^\s;&|"']*)""")
+"""A shell command that reads another file, such as `. /etc/environment`. The group is the file."""
 _CONTEXT = 500
+"""How many characters before a call are searched for the start of its command."""
 
 
 class _Call(NamedTuple):

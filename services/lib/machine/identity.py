@@ -3,6 +3,9 @@
 The state directory is the only live state. A machine belongs to a cluster once `cluster.json`
 exists, so that file is written last. A machine keeps its one key for life, and renewal replaces
 only certificates, one atomic write each. fleet writes these files, and any service may read them.
+
+A *member* runs etcd and fleet's API, and a *worker* only uses those of the members. A *seed* is the
+secret file with which a machine first joins.
 """
 
 from __future__ import annotations

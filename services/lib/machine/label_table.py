@@ -13,7 +13,11 @@ _SCOPES = ("tree", "top", "dir")
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A line of the table, whose header explains the scopes. `path` may contain wildcards."""
+    """A line of the table. `path` may contain wildcards.
+
+    The scope `tree` covers the path and everything below it, and `dir` only the directory. `top` is
+    like `tree` for new files, but the existing files below the path keep their labels.
+    """
 
     type: str
     scope: str

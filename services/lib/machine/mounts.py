@@ -82,7 +82,10 @@ def absent(root: Path) -> list[Configured]:
 
 
 def volumes(root: Path) -> list[Configured]:
-    """Return the volumes that systemd unlocks at boot. Only root can read crypttab itself."""
+    """Return the volumes that systemd unlocks at boot.
+
+    Only root can read crypttab, so they are taken from the units that are generated from it.
+    """
     units = (_text(root, f"{_GENERATED}/{name}") for name in _enabled(root, _GENERATED, ".service"))
     matches = (re.search(r"cryptsetup attach '(.*?)' '(.*?)'", text) for text in units if text)
     return [Configured(match[1], match[2], CRYPTTAB) for match in matches if match]
@@ -141,6 +144,7 @@ def _text(root: Path, path: str) -> str:
 
 
 def _decoded(field: str) -> str:
+    r"""Undo the octal escapes in a field, such as `\040` for a space."""
     if "\\" not in field:
         return field
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field)

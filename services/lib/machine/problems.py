@@ -21,7 +21,10 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 DIRECTORY: Final = Path("/run/strake/problems")
-"""Only root writes here. A confined service posts to its own directory, and tmpfiles links it."""
+"""Only root writes here.
+
+A confined service posts to its own directory, and systemd-tmpfiles puts a link to its file here.
+"""
 MAX_BYTES: Final = 256 * 1024
 
 Severity = Literal["warning", "critical"]
@@ -90,6 +93,7 @@ def posted(now: float, directory: Path = DIRECTORY) -> list[Problem]:
 
 
 def _read(path: Path) -> bytes:
+    # Without O_NONBLOCK, opening a named pipe would hang.
     with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_BYTES:

@@ -77,6 +77,8 @@ def recently_started(events: Iterable[Mapping[str, Any]]) -> set[str]:
     for event in events:
         name = str(event.get("PODMAN_NAME"))
         image = str(event.get("PODMAN_IMAGE"))
+        # gear, the manager of containers, runs services in units named `ctr-NAME`, and one-off
+        # commands in containers with the two prefixes below.
         is_gears = re.search('"PODMAN_SYSTEMD_UNIT":"ctr-', str(event.get("PODMAN_LABELS")))
         if not (is_gears or name.startswith(("gear-run-", "gear-release-"))):
             others = [old for old in by_name.get(name, ()) if old != image]

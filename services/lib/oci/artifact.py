@@ -8,6 +8,8 @@ Registries limit the number of layers, so the files are spread over as many mani
 A machine never reads those: the index carries the `Head` as annotations. A sole manifest carries it
 too, so that a tool that copies only that manifest leaves a working copy.
 
+An *export* is a repository in this form, in a registry or in an OCI layout directory.
+
 Nothing here is trusted. It only says where to find files, which TUF then verifies.
 """
 
@@ -138,7 +140,11 @@ def filler() -> bytes:
 
 
 def manifests(head: Head, catalog: File, files: Sequence[File]) -> list[bytes]:
-    """Return the manifests that list the files in order. A full one changes only with its files."""
+    """Return the manifests that list the files in order.
+
+    Only the last one has the catalog. The others therefore stay the same from one export to the
+    next, unless their own files change.
+    """
     starts = range(0, len(files), MAX_REFERENCES)
     *full, last = (files[start : start + MAX_REFERENCES] for start in starts)
     if not full:
@@ -219,6 +225,8 @@ def parse_catalog(data: bytes, where: str) -> Catalog:
 
 def tagged(layout_index: bytes, tag: str, where: str) -> str:
     """Return the SHA-256 of `tag` in a layout's index.json, or else of its only image.
+
+    If some entries have a name, those without one do not count as images.
 
     Raises:
         OciError: the file is malformed, or it is unclear which image is meant.

@@ -15,6 +15,7 @@ from collections.abc import Iterable
 from services.lib.errors import StrakeError
 
 _TOKEN = re.compile(r"\*\*/?|\\.|\[\^?(?:\\.|[^\]\\])+\]|.", re.DOTALL)
+"""One piece of a pattern: `**` or `**/`, an escape, a character class, or any other character."""
 _WILDCARD = re.compile(r"[*?[\\]")
 
 
@@ -36,7 +37,7 @@ def compile_pattern(pattern: str) -> re.Pattern[str]:
     elif tokens[:1] == ["**"] and not has_wildcard(pattern[2:]) and "]" not in pattern:
         parts[0] = ".*"  # Docker treats `**.log` as a test of the suffix.
     try:
-        if "[" in tokens or "\\" in tokens:
+        if "[" in tokens or "\\" in tokens:  # An unclosed class, or a final backslash.
             raise re.error("it is incomplete")
         return re.compile("".join(parts), re.DOTALL)
     except re.error as error:
@@ -99,6 +100,8 @@ class Matcher:
         selected = False
         state = parent
         for bit, negated, regex in self._rules:
+            # A pattern that took effect on a parent applies again. Any other is tried only if it
+            # could reverse the answer so far.
             would_change = negated == selected
             if parent & bit or (would_change and regex.fullmatch(path)):
                 selected = not negated

@@ -97,7 +97,7 @@ def _from_document(document: Any, wanted: Reference, origin: str, places: Places
     auths = document.get("auths") or {}
     keys = {_normalized(key): key for key in auths}
     name = _normalized(wanted.repository)
-    while name and name not in keys:
+    while name and name not in keys:  # The most specific key wins: host/a/b, host/a, then host.
         name = name.rpartition("/")[0]
     if not name:
         return None
@@ -109,6 +109,7 @@ def _from_document(document: Any, wanted: Reference, origin: str, places: Places
         return Login(user, password.rstrip("\0\n"), origin)
     if entry.get("username"):
         return Login(str(entry["username"]), str(entry.get("password", "")), origin)
+    # Docker leaves the entry empty if the login is with its default helper.
     store = document.get("credsStore")
     return _from_helper(store, keys[name], places) if store else None
 

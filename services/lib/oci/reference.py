@@ -53,7 +53,7 @@ def split_login(url: str) -> tuple[str, str, str]:
     """Split `oci://user:password@host/name` into the URL without the login, user and password."""
     scheme, _, rest = url.partition("://")
     login, _, place = rest.rpartition("@")
-    if place.startswith("sha256:"):
+    if place.startswith("sha256:"):  # That `@` comes before a digest, and not after a login.
         return url, "", ""
     user, _, password = login.partition(":")
     return f"{scheme}://{place}", unquote(user), unquote(password)

@@ -35,6 +35,7 @@ _ACCEPT = {"Accept": f"{artifact.INDEX},{artifact.MANIFEST}"}
 """Without this header, a registry says that the manifest does not exist."""
 _API_HOSTS = {"docker.io": "registry-1.docker.io"}
 _NOT_TLS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL"})
+"""OpenSSL's reasons for a failed handshake with a server that speaks plain HTTP."""
 _MAX_TOKEN_BYTES = 1 << 20
 _TOKEN = re.compile(r"[!-~]+")
 _REFUSED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
@@ -160,6 +161,11 @@ class Registry:
         return is_same_server(self._base, url)
 
     def _fall_back_to_http(self, error: HttpError) -> bool:
+        """Switch to plain HTTP after a failed request, if that is allowed. Return whether it was.
+
+        It is allowed only until the registry has first responded, and only if the server does not
+        speak TLS or is marked as insecure.
+        """
         cause = error.__cause__
         not_tls = isinstance(cause, ssl.SSLError) and getattr(cause, "reason", "") in _NOT_TLS
         if self._scheme_is_known or not (not_tls or self._endpoint.insecure):
@@ -173,7 +179,10 @@ class Registry:
         return self._given_login or logins.find(self.reference, self._places)
 
     def _login_for(self, url: str) -> logins.Login | None:
-        """Return the login, unless `url` or the registry that named it is reached unencrypted."""
+        """Return the login, unless `url` or the registry that named it is reached unencrypted.
+
+        The owner allows even that with an `oci+http://` URL, or by marking the registry insecure.
+        """
         has_consent = self.reference.plain or self._endpoint.insecure
         safe = has_consent or all(map(_is_private, (url, self._base)))
         self._login_withheld = self._login is not None and not safe

@@ -126,10 +126,15 @@ _KINDS = {pair: kind for kind, pair in _PAIRS.items()} | {
     (2, 1): EventKind.INSTALLED,
     (3, 4): EventKind.DEFERRED,
 }
+"""The kind of each pair that is received. It includes pairs that only other clients send."""
 _OUTCOME_TYPES = (2, 3)
-"""The types that report how an installation or an update ended. CoreOS's `watch` sends 1:0 in
-every check, and means nothing by it."""
+"""The types that report how an installation or an update ended.
+
+Only these can be errors. CoreOS's `watch` sends the type 1 with the error result 0 in every check,
+and means nothing by it.
+"""
 _ERROR_RESULTS = frozenset({0, 5, 6, 8, 10})
+"""The values of `eventresult` that report a failure."""
 
 
 @dataclass(frozen=True, slots=True)

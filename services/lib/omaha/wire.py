@@ -141,6 +141,7 @@ def _render_app_request(app: AppRequest) -> str:
 
 
 def _render_event(event: Event) -> str:
+    # The type and the result are passed as text, because `_tag` would leave out the number 0.
     attributes: dict[str, str | int] = {
         "eventtype": str(event.type),
         "eventresult": str(event.result),
