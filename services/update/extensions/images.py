@@ -138,6 +138,7 @@ def _merged_release(host: ExtensionHost, image: Image) -> mounting.ReleaseFile |
         return None
     # That directory has the files of all merged images, and only the name tells whose each is.
     is_own = release.name and image.name.startswith(release.name)
+    # Without `any_name`, the image is never taken for a published build, and so is not adopted.
     return replace(release, any_name=False) if is_own else None
 
 

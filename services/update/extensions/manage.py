@@ -80,6 +80,7 @@ def enable(
             notes += _fetch_other(fetcher, other, name, progress)
             fetched = fetcher.fetched
         except StrakeError as error:
+            # An extension that is enabled and downloaded already is loaded in spite of the error.
             if name not in inventory.managed or not store.has(running, name):
                 raise
             notes.append(f"using the build that is on this machine: {error.message}")
@@ -146,12 +147,15 @@ def sync(host: ExtensionHost, connect: Connect) -> None:
         running = inventory.running
         fetcher = None
         for name in sorted(inventory.managed):
+            # The store notes "sha256" for a build that matches the signed metadata, and "absent"
+            # for an extension that the release does not publish.
             verified = store.has(running, name) and store.has(running, name, "sha256")
             if verified or store.has(running, name, "absent"):
                 continue
             try:
                 fetcher = fetcher or Fetcher(store, *stack.enter_context(connect()))
-                # If another release's build is here, a missing one is an error instead.
+                # That the release lacks the extension is only noted, unless the machine has a
+                # build of it for some release. Then `_require_published` makes it an error.
                 if name not in fetcher.published(running) and not store.versions(name):
                     store.note(running, name, "absent")
                     continue

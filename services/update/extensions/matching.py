@@ -15,7 +15,10 @@ _ANY = "_any"
 
 
 def os_release_of(version: Version, running: Fields) -> Fields:
-    """Return the os-release fields of another release of the running OS. Its level is its BUILD."""
+    """Return the os-release fields of another release of the running OS.
+
+    A release's SYSEXT_LEVEL is the first number of its version: 401 for 401.0.0.
+    """
     return {**running, "VERSION_ID": str(version), "SYSEXT_LEVEL": str(version.build)}
 
 

@@ -25,7 +25,10 @@ _PARTITIONS = {
     **dict.fromkeys(partition_types.ROOT.values(), ""),
     UUID("0fc63daf-8483-4772-8e79-3d69d8477de4"): "",
 }
-"""The partition types of /usr, root and generic data (UAPI.2), and where each is mounted."""
+"""The partition types of /usr, root and generic data (UAPI.2), in order of preference.
+
+Each value is the mount point within the image. "" is the top directory.
+"""
 
 
 @dataclass(frozen=True, slots=True)

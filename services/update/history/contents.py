@@ -186,7 +186,12 @@ def _package_changes(
 
 
 def _entry(row: Mapping[str, Any]) -> tuple[str, File] | None:
-    """Convert a row of a file list while it is parsed, to save memory."""
+    """Convert a row of a file list while it is parsed, to save memory.
+
+    The list is a JSON array of rows, whose paths have no leading slash. A symlink (`link`) or a
+    hard link (`hard`) has its destination in `target`, or in `content` if `save_files` wrote it.
+    An object without a path is nested in a row, and is discarded.
+    """
     if "path" not in row:
         return None
     path = f"/{row['path']}"

@@ -29,7 +29,9 @@ _ALWAYS_MERGED = frozenset(
         *("ca-certificates.conf", "ld.so.cache", "machine-id"),
     )
 )
+"""Files that have their own merge rules, or that a program generates. They are never reported."""
 _UPPER = "state/etc/upper"
+"""The upper directory of the overlay, which has the owner's changes to /etc."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,7 @@ _FREE_SHARE = 0.05
 _MAX_FREE_BYTES = 1 << 30
 """Kept releases leave this share of the file system free, up to this size."""
 _SYNC_BYTES = 4 << 20
+"""Dirty pages count as the agent's memory, so a delta is synced at this interval."""
 
 
 class Keeper:
@@ -87,7 +88,9 @@ class Keeper:
         """Keep the release in the inactive slot, if it ever ran here.
 
         Args:
-            needed: kept releases that are about to be used. They are not deleted to make room.
+            needed: kept releases that are about to be rebuilt from the inactive slot's release.
+                That release is then kept even if it never ran, and may take all free space but
+                `RESERVED_BYTES`. They are not deleted to make room.
 
         Raises:
             StrakeError, OSError: the slot is damaged, or there is no room.
@@ -154,7 +157,10 @@ class Keeper:
         return max(RESERVED_BYTES, min(share, _MAX_FREE_BYTES))
 
     def make_room(self, size: int, floor: int, needed: Collection[Version] = ()) -> bool:
-        """Delete kept releases, oldest first, until `size` bytes fit. Return whether they do."""
+        """Delete kept releases, oldest first, until `size` bytes fit. Return whether they do.
+
+        `floor` bytes must stay free besides. The releases in `needed` are not deleted.
+        """
         spare = [version for version in self.store.versions() if version not in needed]
         while self._free_bytes() < size + floor:
             if not spare:

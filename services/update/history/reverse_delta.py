@@ -8,7 +8,8 @@ Blocks that the base has are referred to. The others are compressed in segments,
     4 bytes    the length of the index, little-endian
 
 The index has `size`, `copies` (triples of first block, first block of the base, and count), and
-`segments` (each with its length, its blocks, and the blocks of its prefix, as ranges).
+`segments` (each with its length in bytes, its blocks, and the blocks of its prefix). Those blocks
+are listed as *ranges*: pairs of first block and count.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from services.update.history.similar import SimilarBlocks
 _BATCH_BLOCKS = 256
 _SEGMENT_BLOCKS = 128
 _MAX_PREFIX_BLOCKS = 896
+"""A segment and its prefix together fit into the 4 MiB window that `zstd` sets."""
 _SEGMENTS_PER_SYNC = 16
 """Dirty pages count as the agent's memory, so the scratch file is synced at this interval."""
 _LENGTH = 4

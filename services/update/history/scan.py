@@ -38,6 +38,7 @@ def files(machine: BootDisk, store: HistoryStore, version: Version) -> Tree:
         except UnusableReleaseError as error:
             message = f"the kept release {version} cannot be used: {error.message}"
             raise IntegrityError(message) from error
+        # The file has no name, so mount(8) gets its link in /proc, and is told not to resolve it.
         return _mounted(Path(f"/proc/{os.getpid()}/fd/{image.fileno()}"))
 
 

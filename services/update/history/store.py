@@ -217,6 +217,7 @@ def _parse(document: Mapping[str, Any], version: Version) -> Record:
         raise ValueError("a part is missing or has an invalid name")
     return Record(
         version,
+        # Even a damaged record gives a hash of valid form, from which callers can take a UUID.
         bytes.fromhex(document["root_hash"]).rjust(32, b"\0").hex(),
         document["name"],
         int(document["order"]),

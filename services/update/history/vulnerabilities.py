@@ -39,7 +39,11 @@ def fetch(
 
 
 def _published(session: trust.Session, channel: str, name: str) -> Iterator[trust.Target]:
-    """Yield a list's targets. After a change of channel, only another channel has the release."""
+    """Yield the targets of the list `name`, that of `channel` first.
+
+    The other channels are searched because the machine may have got its release from one of them.
+    If `channel` publishes no lists at all, nothing is yielded.
+    """
     if not session.supplement(channel, VULNERABILITIES):
         return
     for candidate in dict.fromkeys((channel, *session.channel_names())):

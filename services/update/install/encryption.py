@@ -25,10 +25,13 @@ def require_unlockable(
         return
     refusal = f"{version} cannot boot this machine: {', '.join(volumes)} is encrypted, and"
     with uki.open("rb") as image:
+        # This section is for the public key of the UKI's signed TPM policy.
         if ".pcrpkey" not in pe.sections(image):
             raise UnsupportedError(
                 f"{refusal} that release does not support disk encryption", "use a newer release"
             )
+    # Only STATE's key is checked. Each of its TPM tokens gives the fingerprint of the key that must
+    # have signed the policy, or None if the token needs no signed policy.
     enrolled = luks.policy_keys(state) if state else []
     if not enrolled or None in enrolled:  # the owner has chosen another way to unlock it
         return

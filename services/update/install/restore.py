@@ -82,6 +82,9 @@ def _repository_decides(keeper: Keeper, local: LocalRelease, channel: trust.Chan
 
     If the channel offers the release, only a kept copy that is intact, has the published digests
     and has all its extensions is restored. An ordinary update reuses a release in a slot anyway.
+
+    A release that the channel does not offer is restored, unless it is running or was withdrawn.
+    An ordinary update then has nothing to install, or refuses it.
     """
     offer = channel.offer(local.version)
     if offer is None:
@@ -182,6 +185,7 @@ class Restoration:
             kept = self._kept()
             record = kept.record
             sizes = record.parts[KERNEL].size, record.parts[ROOT].size
+            # A slot's partition has the first half of the root hash as its UUID.
             release = slots.SlotRelease(version, UUID(record.root_hash[:32]), record.name, *sizes)
             slots.next_step(keeper.machine.read_disk_state(), release)  # raises if it cannot work
             self._require_extensions(extensions, kept)

@@ -1,4 +1,9 @@
-"""Refuses a release that Secure Boot would not start, or after which the TPM would not unlock."""
+"""Refuses a release that Secure Boot would not start, or after which the TPM would not unlock.
+
+The TPM measures Secure Boot's state and keys into PCR 7, so changing them locks the volumes that
+are bound to it. With the owner's *consent*, such a volume gets a temporary key slot that ignores
+PCR 7. The next boot is to remove that slot again.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,7 @@ def require_accepted(
                 "if its vendor has a new Secure Boot key, enroll that key",
                 command="sudo strakectl secure-boot enroll --certificate CERTIFICATE",
             )
+        # An SBAT level is the shim's list of revoked components.
         levels = [firmware.sbat_level]
         with contextlib.suppress(ValueError):  # A shim may have been installed in this boot.
             levels.append(sbat.level_of(io.BytesIO(esp.shim)))
@@ -71,7 +77,8 @@ def _require_consent(root: Path, change: str) -> None:
 def _require_end_of_change(root: Path, uki: Path, version: Version) -> None:
     """Refuse a release without boot files, if a change of Secure Boot was allowed in this boot.
 
-    Such a release would never remove the key slots that were added for the change.
+    The boot files are the boot loaders in a section of the UKI. A release without them is too old
+    to remove the temporary key slots, which `consent.volumes` lists for each volume.
     """
     consent = pcr7.read(root)
     if not consent or consent.boot != pcr7.boot_id(root) or not any(consent.volumes.values()):

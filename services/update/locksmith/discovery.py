@@ -53,6 +53,7 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     if secure and _is_from_open_cluster(given, secure):
         given = _NO_SETTINGS
     etcd_options = LocalEtcd.read(etcd.arguments, etcd.environment)
+    # A member that is stopped and disabled is still recognized by its data directory.
     has_data = etcd.customized and etcd_options.has_data()
     member = None
     if etcd.wanted or has_data:
@@ -61,7 +62,8 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     if given.endpoints:
         cluster = overridden(_known(given.endpoints, member, fleet), given)
     elif member is not None and (etcd.active or not _has_others(fleet, member)):
-        # A learner does not serve the lock, so the other members are the fallback.
+        # The local member is used if it runs, or if fleet knows no other server. It may be a
+        # learner, which does not serve the lock, so the other members are the fallback.
         others = secure.endpoints if secure else etcd_options.cluster_urls
         peers = others if etcd.active else ()
         cluster = _with_fallbacks(member, peers)
@@ -82,7 +84,10 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
 def _with_credentials(
     member: Connection, fleet: Connection | None, given: Connection
 ) -> Connection:
-    """Add fleet's user to the local member's connection, and then locksmith's settings."""
+    """Add fleet's user to the local member's connection, and then locksmith's settings.
+
+    If locksmith's settings name endpoints of their own, only their user is taken.
+    """
     if fleet is not None:  # The member's own settings have no user.
         member = replace(member, username=fleet.username, password=fleet.password)
     if not given.endpoints:
@@ -130,7 +135,10 @@ def _secure_cluster() -> Connection | None:
 
 
 def _is_from_open_cluster(given: Connection, secure: Connection) -> bool:
-    """Return whether settings still name the cluster as it was before it was secured."""
+    """Return whether settings still name the cluster as it was before it was secured.
+
+    That is so if they have a plain HTTP URL of this machine or of a host of the secure cluster.
+    """
     secure_hosts = {match[0] for url in secure.endpoints if (match := _HOST.search(url))}
     plain_urls = (url for url in given.endpoints if url.startswith("http://"))
     return any(

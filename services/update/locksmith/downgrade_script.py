@@ -21,6 +21,8 @@ def _run(*argv: str, stdin: str = "", environment: Mapping[str, str] | None = No
 
 
 def _release_semaphore(machine: str, etcd: Mapping[str, Any]) -> bool:
+    """Give the machine's slot back. Return False if the semaphore has changed meanwhile."""
+
     def get(key: str) -> str:
         return _run("etcdctl", "get", "--print-value-only", key, environment=environment).strip()
 
@@ -28,11 +30,14 @@ def _release_semaphore(machine: str, etcd: Mapping[str, Any]) -> bool:
     key = etcd["semaphore"]
     before = get(key)
     document = json.loads(before or "{}")
+    # Nothing is left to do if the slot is free, or was taken again under another token.
     if machine not in (document.get("holders") or ()) or etcd["token"] not in get(etcd["holder"]):
         return True
     document["holders"].remove(machine)
     document["semaphore"] += 1
     after = json.dumps(document, separators=(",", ":"))
+    # `etcdctl txn` reads the conditions, the requests on success and those on failure (none here).
+    # An empty line ends each list.
     transaction = (
         f"value({json.dumps(key)}) = {json.dumps(before)}\n\n"
         f"put {key} {json.dumps(after)}\ndel {etcd['holder']}\n\n\n"
@@ -52,10 +57,12 @@ def carry_out(path: Path) -> bool:
     plan = json.loads(path.read_bytes())
     if plan["cordoned"]:
         _run("fleetctl", "uncordon", plan["machine"])
+        # The plan is saved, so that a later run does not uncordon the machine again.
         plan["cordoned"] = False
         path.with_suffix(".new").touch(0o600)
         path.with_suffix(".new").write_text(json.dumps(plan))
         path.with_suffix(".new").replace(path)
+    # `is-active` fails until the health checks have passed, and the script is then run again.
     if _run("systemctl", "show", "-P", "LoadState", "strake-health.service") != "masked\n":
         _run("systemctl", "is-active", "strake-health.service")
     if plan["member"] and _run("systemctl", "show", "-P", "ActiveState", "etcd") == "activating\n":

@@ -3,6 +3,9 @@
 Every change reads all keys of the lock, decides, and writes in a transaction that fails if any of
 them has changed. Two etcd members therefore never both conclude that the other one stays, even if
 they are in different groups.
+
+A machine that rolls a release back keeps the lock and writes a *failure*: a key that stops all
+other machines from rebooting into that release.
 """
 
 from __future__ import annotations
@@ -77,6 +80,7 @@ class EtcdLock:
             mine = self._find(snapshot, me)
             self._check_release(snapshot, me)
             if mine is None:
+                # A listed machine ID has another token here: it is an operator's or a clone's.
                 if semaphore.available <= 0 or me.machine in semaphore.holders:
                     raise self._taken(snapshot, me)
                 http_reads.check_free(self.separate_semaphore(snapshot))
@@ -125,6 +129,7 @@ class EtcdLock:
                 return _Change()
             values = {holder_key(self.group, me.machine): replace(mine, state=me.state).encode()}
             key = failure_key(me.machine, me.version)
+            # A failure has a timestamp, so it is written only if it is new or has a new reason.
             if failed and (key not in snapshot.values or mine.state != me.state):
                 values[key] = replace(me, token="").encode()
             changed = {

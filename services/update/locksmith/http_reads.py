@@ -60,7 +60,9 @@ def separate_semaphore(
 
     try:
         v2_entry = in_v2()
-        # The two also differ if somebody has written in between, so both are read again.
+        # Strake's etcd serves one key through both APIs. The two reads then differ only if somebody
+        # has written in between. So the stores count as separate only if a second v3 read differs
+        # too, while the v2 entry has not changed.
         if v2_entry == in_v3(snapshot) or v2_entry == in_v3(reread()) or v2_entry != in_v2():
             return None
         value, _ = v2_entry

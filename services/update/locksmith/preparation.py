@@ -56,6 +56,10 @@ class RebootPreparation:
             return
 
         def admit(leaving: frozenset[int]) -> int:
+            """Check the quorum, save the record, and return the local etcd member's ID or 0.
+
+            The lock calls this just before it is taken, with the other holders' members.
+            """
             local = self._check_quorum(leaving)
             self._record(replace(self._planned, member=self._planned.member or local is not None))
             if local is None:
@@ -181,12 +185,14 @@ def plan(
         return RebootRecord(
             machine_id.read(), secrets.token_hex(16), boot_id, running, version, lock
         )
+    # A record of this boot is from an attempt that did not reboot, so it is no earlier reboot.
     earlier = existing.earlier if existing.boot_id == boot_id else existing
     return replace(
         existing,
         boot_id=boot_id,
         running=running,
-        # A plain reboot does not clear a failed release.
+        # A reboot without an update keeps the earlier version. If that release was rolled back,
+        # the machine thus goes on holding the lock.
         version=version or (earlier.version if earlier else ""),
         lock=lock or existing.lock,
         earlier=replace(earlier, earlier=None) if earlier else None,

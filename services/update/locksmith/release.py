@@ -61,6 +61,7 @@ def cancel(boot: str) -> None:
     finally:
         # A lock that an earlier reboot still holds is kept.
         if current.lock is not None and (earlier is None or not _same(earlier.lock, current.lock)):
+            # The version was never booted, so it must not be reported as healthy.
             _release(replace(current, version=""))
     downgrade.remove()
     reboot_record.save(replace(earlier, cordoned=False) if earlier else None)
@@ -76,6 +77,7 @@ def finish(current: RebootRecord) -> None:
     except LockError as error:
         obstacle = LockError(f"it cannot be uncordoned yet: {error.message}", error.hint)
     if current.lock is not None:
+        # The check of the workloads may yet show that a rollback was not the release's fault.
         is_checking = workloads.is_checking()
         failed = not is_checking and _rolled_back(current)
         if failed:
@@ -91,6 +93,7 @@ def finish(current: RebootRecord) -> None:
             raise LockError(
                 f"this machine holds the reboot lock: {obstacle.message}", obstacle.hint
             )
+    # No lock is held any more, but the record stays until the machine is uncordoned.
     if current.cordoned:
         assert obstacle is not None
         raise LockError(
@@ -121,18 +124,23 @@ def _rolled_back(current: RebootRecord) -> bool:
         return False
     failure = workloads.WorkloadFiles().failure_of(current.version)
     if failure and failure.blame is workloads.Blame.ELSEWHERE:
-        return False
+        return False  # The same workloads fail on the old release.
     try:
         history = status.load().history
     except StrakeError:
         return True
     results = [entry.result for entry in history if str(entry.version) == current.version]
+    # A dropped version was never booted. It is blamed only if an earlier installation of it failed.
     was_dropped_last = bool(results) and results[-1] == Result.DROPPED
     return Result.FAILED in results or not was_dropped_last
 
 
 def _block_abandoned(current: RebootRecord) -> None:
-    """Block a release that was left for another one before the machine became healthy with it."""
+    """Block a release that was left for another one before the machine became healthy with it.
+
+    For example, an earlier reboot went to 401.0.0 and never released its lock, and this reboot went
+    from 401.0.0 to 402.0.0. Then the other machines are kept from booting 401.0.0.
+    """
     earlier = current.earlier
     if earlier and earlier.version == current.running and current.running != current.version:
         reason = f"release {earlier.version} did not become healthy"

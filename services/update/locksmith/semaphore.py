@@ -139,7 +139,8 @@ class Snapshot:
     def without_stale_holders(self, earlier: Earlier) -> Snapshot:
         """Blank the description of a holder that has released the lock and taken it again.
 
-        locksmith does both without touching that key, so only the document's history shows it.
+        The description is the key holders/ID. The original locksmith does both without touching
+        it, so only the history of the semaphore's document shows that it is stale.
         """
         values = dict(self.values)
         for group in self._groups():
@@ -161,6 +162,8 @@ class Snapshot:
             if not 0 < oldest < revision or (before := earlier(key, revision - 1)) is None:
                 break
             earlier_document, earlier_revision = before
+            # That document was current until `revision`. If it lacks a machine that had been
+            # described by then, the machine has released the lock since it was described.
             held = _machines(earlier_document)
             for machine, written in described_at.items():
                 if 0 < written < revision and machine not in held:

@@ -76,6 +76,7 @@ def from_properties(properties: Mapping[str, str]) -> Unit:
         loaded=True,
         active=state in ("active", "reloading"),
         wanted=state != "inactive" or (enabled and not skipped),
+        # A drop-in in service.d/ applies to all services, and says nothing about this one.
         customized=any(
             path.startswith(("/etc/", "/run/")) and "/service.d/" not in path
             for path in properties.get("DropInPaths", "").split()

@@ -32,7 +32,10 @@ HANDLERS = {
     "status": ("services.update.locksmithctl.status", "status", "Error getting value", 0),
     "unlock": ("services.update.locksmithctl.slots", "unlock", "Error unlocking", 1),
 }
-"""Each command's module and function, the prefix of its errors, and its most arguments."""
+"""Each command's module and function, the prefix of its errors, and its limit on arguments.
+
+`set-max` has no limit here, because it checks the number itself.
+"""
 
 
 @report_errors()
