@@ -1,8 +1,8 @@
 """A backup is an SQLite file, followed by a line with its SHA-256, which SQLite ignores.
 
 That line is the *trailer*. A backup also has its own application ID in SQLite's header, which says
-that the trailer must be there. So a truncated backup is not mistaken for a backup by an earlier
-version of the server, which has neither the ID nor the trailer.
+that the trailer must be there. A plain database, or a backup that an earlier version of the server
+wrote, has neither. The ID tells those apart from a backup whose trailer was cut off.
 """
 
 from __future__ import annotations

@@ -34,6 +34,7 @@ Place = Path | str
 Say = Callable[[str], None]
 
 _NO_IDLE_TIMEOUT = sa.text("SET LOCAL idle_in_transaction_session_timeout = 0")
+"""Lifts the connection's usual timeout, for a transaction that waits while data is copied."""
 _SERVERS = sa.text(
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
     " AND application_name = :name AND pid != pg_backend_pid()"
@@ -207,7 +208,7 @@ async def _revision(db: Database) -> str:
 
 
 async def _snapshot(source: Place, work: Path, say: Say) -> Path:
-    """Copy a database into a new SQLite file, and verify that."""
+    """Copy a database into a new SQLite file, and verify that. Raise if its data has moved."""
     file = work / FILE_NAME
     location = _require_file(source) if isinstance(source, Path) else source
     async with _opened(location, revision=None) as db:
@@ -292,6 +293,6 @@ async def _require_no_server(db: Database) -> None:
         for _ in range(10):
             if not await conn.scalar(_SERVERS):
                 return
-            await conn.rollback()
+            await conn.rollback()  # Within one transaction, `pg_stat_activity` does not change.
             await asyncio.sleep(0.1)
     raise ConflictError(f"a server is using {db.name}", "stop all servers first")

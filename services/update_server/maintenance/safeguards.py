@@ -3,7 +3,7 @@
 The *replaced* database is the one that the backup overwrites. If it can be read:
 
 - Tokens that it has revoked stay revoked, and webhooks that it has deleted stay deleted.
-- Its halts and its pauses stay in force.
+- Its pauses stay in force, and so do its *halts*: the versions that a group must not give out.
 - Its reboot locks are kept.
 - All other changes that operators made after the backup are undone, and listed.
 
@@ -72,6 +72,8 @@ async def read(conn: AsyncConnection) -> Replaced:
     for group in await _groups(conn):
         rollout = await rollouts.current(conn, group)
         if rollout and rollout.state is RolloutState.PAUSED:
+            # Only groups are carried into the backup. So the pause is recorded in the group as a
+            # halt, as if a newer rollout had replaced this one.
             group = rules.remember(group, rollout, now=0, current=False)
         groups_with_halts.append(group)
     locks = [await conn.execute(table.select()) for table in _LOCK_TABLES]
@@ -202,7 +204,7 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     paused = []
     added = []
     lost = []
-    for later in replaced.groups:
+    for later in replaced.groups:  # Each is a group as it was later than the backup.
         key = later.app_id, later.id
         is_held = later.halts or later.paused_at
         # A channel's default group belongs to the operating system, and has the channel's name.

@@ -4,6 +4,9 @@ Only `advisories` and `files` are not stored.
 Times are seconds since the epoch, and durations are seconds. A record that an operator writes
 raises `InvalidError` when it is created with a value that is not valid.
 
+An *update barrier* is a release that older machines must install on their way to later ones. An
+operator's *reset* of a rollout makes it count its failures from zero again.
+
 The parts, from top to bottom:
 
     catalog     applications with their packages, channels and groups

@@ -13,7 +13,10 @@ from services.lib.trust.vulnerabilities import Assessment, decode
 
 @dataclass(frozen=True)
 class PackedList:
-    """The verified file about one flavor of a release. `as_of` is the date of its feeds."""
+    """The verified, still compressed list for one variant of a release.
+
+    `as_of` is the date of the vulnerability feeds from which the list was made.
+    """
 
     sha256: str
     as_of: float
@@ -42,7 +45,11 @@ class Advisories:
         return max(dates, default=None)
 
     def of(self, version: str, flavor: str = "") -> dict[str, Assessment | None]:
-        """Return a release's assessments by variant: that of `flavor`, or else all for x86-64."""
+        """Return a release's parsed lists by variant.
+
+        `flavor` names the one variant that is wanted. If it is empty, as for a machine that reports
+        none, the lists of all x86-64 variants are returned.
+        """
         return {
             name: packed.assessment
             for name, packed in self.lists.get(version, {}).items()

@@ -1,4 +1,9 @@
-"""A rollout: one version on its way to the machines of one group."""
+"""A rollout: one version on its way to the machines of one group.
+
+A stage has one *place* for each machine of its share. If such a machine does not update, its place
+can go to a *substitute* from outside the share. The server counts the machines periodically, and
+stores what it found in each variant's `Evidence` and `VariantStage`.
+"""
 
 from __future__ import annotations
 

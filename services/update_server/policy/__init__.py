@@ -1,5 +1,18 @@
 """The rules of rollouts, as functions of records and the time. This package does no I/O.
 
+The modules share these terms:
+
+- A `Wait` is the reason for which a machine gets no update, or must not reboot.
+- An *update barrier*, or `floor`, is a release that machines must install before later ones.
+- A `source` is the release repository's channel that must have signed a version.
+- A stage has a *place* for each machine of its share. A *substitute* is a machine from outside the
+  share that takes an unused place.
+- A *halt* keeps a version from a group until an operator lifts it. A *hold* keeps it from one
+  variant while too many updates have failed, and ends by itself.
+- A *reset* is an operator's command that makes a rollout count its failures from zero again.
+- A machine's `record` in a rollout is a `Participant`. Its `strike` is the machine's worst failure
+  since the last reset.
+
 The parts, from top to bottom:
 
     alarm            which machines run a version that they should have left

@@ -51,7 +51,11 @@ def outdated_since(state: GroupState, versions: Counter[str], now: float) -> dic
 
 
 def suspects(state: GroupState, versions: Counter[str], now: float) -> Iterator[Alarm]:
-    """Yield the possible alarms. The store counts their machines, and completes their texts."""
+    """Yield the possible alarms.
+
+    Each text breaks off after "on". The store finds the alarm's machines, and appends words such as
+    "2 machines: web-1, web-2".
+    """
     for version in sorted(versions, key=version_key):
         if fault := _fault(state, version):
             cause, text = fault

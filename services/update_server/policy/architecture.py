@@ -11,9 +11,9 @@ machine gets:
     amd64-usr       ""          the package's own             it is offered without a file
     aarch64-metal   "arm64"     offer.architectures["arm64"]  the machine waits
 
-The variant is empty if an x86-64 board names no flavor. A version's *package* is its Omaha record,
-which names one file. Its *offer* is what a channel of the repository has signed about it, and lists
-the other variants' files.
+The flavor "default" is also called *lean* (`flavors.LEAN`). The variant is empty if an x86-64 board
+names no flavor. A version's *package* is its Omaha record, which names one file. Its *offer* is
+what a channel of the repository has signed about it, and lists the other variants' files.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ def wait(rollout: Rollout, machine: MachineRecord, barrier: str) -> Wait | None:
     about to become the tester.
     """
     trials = _trials(rollout, machine, barrier)
-    if rollout.cleared is None:
+    if rollout.cleared is None:  # It is in its first stage, or an operator has ended all waits.
         return None
     if any(trial.passed or trial.pilot == machine.id for trial in trials):
         return None

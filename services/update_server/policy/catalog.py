@@ -33,7 +33,11 @@ class Catalog:
     _heads: dict[tuple[str, str | None], str | None] = field(default_factory=dict, compare=False)
 
     def head(self, channel: str, max_version: str | None = None) -> str | None:
-        """Return a channel's version. If it follows the repository, prefer one within the limit."""
+        """Return the version that a channel stands for, or None if it has none.
+
+        That is the one that an operator chose, or else the newest release up to `max_version` that
+        is not withdrawn. If all releases are above that limit, it is the newest of them.
+        """
         if (channel, max_version) not in self._heads:
             self._heads[channel, max_version] = self._find_head(channel, max_version)
         return self._heads[channel, max_version]
@@ -112,7 +116,11 @@ class Catalog:
             )
 
     def next_step(self, source: str, running: str, version: str) -> str | Wait:
-        """Return `version`, or the update barrier that a machine must install before it."""
+        """Return `version`, or the update barrier that a machine must install before it.
+
+        A barrier can have a barrier of its own. The result is a `Wait` if a barrier on the way is
+        unusable, or is not older than the release that requires it, which could loop forever.
+        """
         while (floor := self.offer(source, version).floor) and is_newer(floor, running):
             if self.refusal(source, floor) or not is_newer(version, floor):
                 pruned = floor in self.packages and self.offer(source, floor).pruned

@@ -17,6 +17,7 @@ SUSPECTED_FOR = 86400
 """An ID counts as shared for this long after the last sign."""
 
 _KEPT = 8
+"""The most entries in `MachineRecord.boots`."""
 _HOUR = 3600
 
 
@@ -31,6 +32,7 @@ def observe(machine: MachineRecord, report: Report, now: float) -> str:
         has_returned = any(old_boot == boot for old_boot, _, _ in earlier)
     else:
         has_returned = not boot and any(old_alias == alias for _, old_alias, _ in earlier)
+    # At a machine's first request, there is no earlier boot or alias to remember.
     previous_identity = machine.boot_id if boot else machine.alias
     if previous_identity:
         earlier = [*earlier, (machine.boot_id, machine.alias, now)][-_KEPT:]
@@ -47,6 +49,8 @@ def _sign(boot: str, alias: str, recent: list[tuple[str, str]], *, has_returned:
     named = f" ({', '.join(aliases)})" if len(aliases) > 1 else ""
     if has_returned:
         return f"requests alternate between machines{named}"
+    # Renames within one or two boots can be one machine's, so the boot IDs must differ too, if the
+    # client sends any.
     if len(aliases) > 2 and (len(boots) > 2 or not boot):
         return f"it had {len(aliases)} aliases within an hour{named}"
     if len(boots) > _KEPT:

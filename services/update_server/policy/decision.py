@@ -91,6 +91,7 @@ def _decide_fallback(
 ) -> Decision | None:
     """Return the decision for the best of the `fallbacks` that the machine may have, if any."""
     for version in fallbacks(state, machine.version):
+        # An older version comes from a finished downgrade, and needs no rollout that goes on.
         if is_newer(version, machine.version) and not _goes_on(state, machine, version):
             continue
         decision = _decide_version(state, machine, report, version, now)
@@ -151,7 +152,8 @@ def _decide_pinned(
 
     Strake's agent differs: it installs its pinned version from the repository by itself, and obeys
     only a halt. For example, it does not wait for the group's window, so that reason would be
-    untrue. If the decision for such an agent is a wait, the wait is therefore chosen again:
+    untrue. If the decision for such an agent is a wait, and its channel offers the pinned version,
+    the wait is therefore chosen again:
 
     - If the pinned version or its next barrier is halted, the machine is told of the halt.
     - If the machine cannot install the version at all, the first reason stays. The version may lack
@@ -215,6 +217,8 @@ def _decide_version(
     ):
         return Decision(wait=refusal, staged=staged)
     may_install, wait = pacing.pace(state, machine, report, version, now)
+    # The agent installs a version that has failed on it only once for each new token. Such a
+    # version gets this far only after an operator has allowed retries.
     order = f"retry-{retry_before}" if version in report.failed else ""
     return Decision(package if may_install else None, wait, staged, order, wanted)
 

@@ -2,6 +2,11 @@
 
 A machine counts as free of a vulnerability only if the advisories say so. The server knows its
 version and usually its flavor, but not its extensions.
+
+An *assessment* is the advisory for one variant of a release. It *lists* the vulnerabilities that
+apply, and *mentions* those as well as the ones that were examined and do not apply. A listed entry
+names the `parts` that have the vulnerability: extensions, or the `IMAGE` that every machine has.
+Throughout, `name` is a vulnerability's ID, such as CVE-2026-12345.
 """
 
 from __future__ import annotations
@@ -131,6 +136,11 @@ class Question:
         return self._exposures[build]
 
     def _of_unlisted(self, build: Build) -> tuple[Exposure, str]:
+        """Return `FREE` or `UNKNOWN` for a build whose assessments do not list the vulnerability.
+
+        An assessment that does not mention it shows that the build is free only if it has no gaps,
+        and is not older than `known_at`.
+        """
         if build.restored:
             return Exposure.UNKNOWN, "it has not been heard from since a backup was restored"
         if not build.version:

@@ -56,6 +56,10 @@ def follow(
 
 
 def _with_progress(rollout: Rollout, earlier: Rollout) -> Rollout:
+    """Give a rollout the plan and the stages of an `earlier` one, but keep its direction.
+
+    A stage's soak time starts again. A ramp keeps its `elapsed` time, which determines its share.
+    """
     plan = replace(earlier.plan, downgrade=rollout.plan.downgrade)
     progress = {name: getattr(earlier, name) for name in _PROGRESS}
     # The thresholds that an operator chose for a downgrade do not apply to an upgrade.

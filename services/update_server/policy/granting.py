@@ -115,14 +115,18 @@ def _join_rollout(state: GroupState, change: Change, goal: str, version: str) ->
 
 
 def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, staged: bool) -> State:
-    """Return the state of a machine that gets no package. A recent outcome stays visible."""
+    """Return the state of a machine that gets no package. A recent outcome stays visible.
+
+    The machine stays `COMPLETE` until the group rolls out another version that it waits for. It
+    keeps a failure while it waits for the rollout of the version that failed.
+    """
     if wait.reason in _AFTER_FAILURE:
         return _AFTER_FAILURE[wait.reason]
-    version = state.rollout.version if state.rollout else None
-    if machine.state is State.COMPLETE and version in (None, machine.version):
+    rollout_version = state.rollout.version if state.rollout else None
+    if machine.state is State.COMPLETE and rollout_version in (None, machine.version):
         return State.COMPLETE
     if wait.reason is Reason.UP_TO_DATE:
         return State.COMPLETE if machine.state is State.COMPLETE else State.IDLE
-    if machine.state in _AFTER_FAILURE.values() and machine.target == version:
+    if machine.state in _AFTER_FAILURE.values() and machine.target == rollout_version:
         return machine.state
     return State.HELD if staged else State.WAITING

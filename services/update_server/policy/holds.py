@@ -29,6 +29,7 @@ def judge(rollout: Rollout, variant: str, machines: Sequence[MachineCount]) -> t
     and are still silent, and machines that had an error and still need the version. If there is
     such a failure, the rollbacks are added, and the sum is compared with the plan's threshold.
     """
+    # A failure is `forgiven` once an operator has reset the rollout, or deleted the machine.
     failed = [count for count in machines if not count.succeeded and not count.forgiven]
     silent = total(count for count in failed if count.strike == State.SILENT and count.is_silent)
     # If the plan sets no threshold, a default applies, and an error counts only for an hour. So a

@@ -39,6 +39,7 @@ _HOUR = 3600
 _IDLE_TALK = (EventKind.OTHER, EventKind.REBOOTED)
 """Some clients send these events in every check. They are logged only up to half of the limit."""
 _BEFORE_REBOOT = (State.DOWNLOADING, State.DEFERRED)
+"""The states in which a machine that falls silent is assumed not to have rebooted."""
 HARMLESS_SILENCE = tuple(f"in the state {state}" for state in _BEFORE_REBOOT)
 """How the text of `fall_silent` ends if the machine had not rebooted, which is no failure."""
 
@@ -83,6 +84,7 @@ def handle(
 
 def may_have_outcome(known: MachineRecord, report: Report) -> bool:
     """Return whether a request can end an update, so that `handle` needs the granting group."""
+    # `installed_in` is the ID of the boot in which the machine installed its update.
     rebooted = known.installed_in not in (None, report.boot_id)
     given_up = known.target in report.failed and known.target != known.failed_version
     if not known.granted_by:

@@ -67,6 +67,7 @@ def fail(state: GroupState, change: Change, event: Event, outcome: State) -> Non
     was_error = not has_rolled_back(machine, last_failed)
     is_unresolved = was_error and is_newer(last_failed, machine.version)
     _record_failure(change, event, outcome)
+    # If no pair was found, the group may still have a replaced rollout of the failed version.
     for group, goal in counts_for or [(state, version)]:
         # Without a grant, anybody could stop a rollout with one request.
         if was_granted or (goal, machine.id) in group.participants:

@@ -54,6 +54,8 @@ def describe(
     """Return a rollout's progress. `awaited` are some of the machines that it waits for."""
     names = names_of(awaited[:MAX_NAMED], len(awaited))
     blocked = _at_rest(state, rollout) or blocker(state, rollout, group_count, names)
+    # If all awaited machines have failed, the status is the usual one, but it comes with a hint,
+    # and without an estimate.
     if not blocked and awaited and all(machine.state in FAILURES for machine in awaited):
         blocked = Obstacle(_activity(state, rollout, group_count, now), _look_at(names))
     text, hint = blocked or (_activity(state, rollout, group_count, now), "")

@@ -63,6 +63,7 @@ def _still_useful(earlier: list[Rollout], new: Rollout) -> tuple[str, ...]:
     for rollout in earlier:
         # A complete rollout counts as overtaken too, so that it is not listed twice.
         is_overtaken = bool(complete) and not is_newer(rollout.version, complete[-1].version)
+        # A hotfix inherits the `cohort` of the release that it repairs.
         has_hotfix = new.cohort == (rollout.cohort or rollout.version)
         is_tried = rollout.succeeded > 0
         is_recent = rollout in earlier[-_MAX_UNTRIED:]
@@ -148,6 +149,10 @@ def choose(
 
 
 def _halt_by_downgrade(version: str, halt: Halt | None, downgrade: Rollout) -> Halt:
+    """Return the halt of a version that a downgrade leaves, with the downgrade's time and version.
+
+    An earlier stop or cancellation keeps its cause. Any other version counts as cancelled.
+    """
     if halt is None or halt.paused:
         halt = Halt(version, time=0, cancelled=True)
     return replace(halt, time=downgrade.created_at, back_to=downgrade.version, recalled=False)

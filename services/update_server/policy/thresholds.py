@@ -32,6 +32,7 @@ def excess(rollout: Rollout) -> str:
         return ""
     if has_default_rules(plan):
         return f"{counted(rollbacks, 'machine')} rolled back"
+    # `silent` also has the machines from before the last reset, so the difference can be too low.
     failures = max(rollout.brake_failed - rollout.silent, rollbacks)
     notes = [over_threshold(plan, failures, rollout.brake_granted, "update")]
     for variant, tally in rollout.variants.items():

@@ -100,7 +100,8 @@ def _evidence_wait(
         return barrier_trials.wait(rollout, machine, next_version)
     # The machine may have taken 401.0.0 in an early stage just before 402.0.0 appeared. It then
     # finishes the soak time of 401.0.0 first. Otherwise, if releases came faster than a stage
-    # soaks, no rollout would ever get past its first stage.
+    # soaks, no rollout would ever get past its first stage. Once 402.0.0 has reached 100 % of the
+    # machine's variant, no machine needs 401.0.0 any more, and the wait ends.
     tested = state.earlier.get(machine.version)
     if tested and state.may_widen(tested) and stages.of_machine(rollout, machine).percent < 100:
         source = state.catalog.source(state.group.channel)

@@ -28,7 +28,10 @@ A later return counts as a reinstallation, unless the client reports a rollback.
 
 
 def apply(state: GroupState, change: Change, report: Report, last_seen: float) -> None:
-    """Apply a change of the machine's version: a completed update, a rollback, or neither."""
+    """Apply a change of the machine's version: a completed update, a rollback, or neither.
+
+    `last_seen` is the time of the machine's previous request, when it still ran the old version.
+    """
     machine = change.machine
     catalog = state.catalog
     version = report.version

@@ -68,10 +68,10 @@ def tick(
             verdicts[variant] = evidence.judge(rollout, stage_state, machines[variant], now)
     members = group_count.members
     updated = group_count.updated
-    if rollout.percent < 100:
+    if rollout.percent < 100:  # The figures are then those of the share, not of the whole group.
         members = sum(verdict.evidence.members for verdict in verdicts.values())
         updated = sum(verdict.running for verdict in verdicts.values())
-    if rollout.ended_at is None:
+    if rollout.ended_at is None:  # A rollout that has ended keeps its last figures.
         had_members = rollout.had_members or members > 0
         rollout = replace(rollout, members=members, updated=updated, had_members=had_members)
     if state.may_widen(rollout) and not obstacles.suspension(state, rollout):
@@ -334,6 +334,7 @@ def _finish(rollout: Rollout, group_count: GroupCount, now: float) -> Rollout:
         and has_machines
         and group_count.updated + group_count.failed >= group_count.members
     )
+    # A plan without stages has a `success_percent` of 0, but must not finish on failures alone.
     all_failed = (group_count.failed or rollout.failed) and not group_count.updated
     success_percent = stages.settings(rollout.plan, rollout.stage).success_percent
     # Suppose that the only machine that needed the version is deleted, and a pinned one remains.

@@ -35,6 +35,7 @@ _PATH = re.compile(
     r"(metadata|targets|reproductions|qualifications)(/[A-Za-z0-9][A-Za-z0-9._+-]*)+", re.ASCII
 )
 _OUTSIDE_TUF = ("reproductions/", "qualifications/")
+"""The directories of rebuilders' statements and of test results, whose files can change."""
 _RANGE = re.compile(r"bytes=(\d{1,15})-(\d{1,15})", re.ASCII)
 _BINARY = "application/octet-stream"
 
@@ -78,6 +79,7 @@ def _file(location: Location, name: str, request: Request) -> Response:
         "X-Content-Type-Options": "nosniff",
     }
     directory = location.directory
+    # A directory without metadata/ is an OCI export, in which the files are stored as blobs.
     if directory and (directory / "metadata").is_dir():
         return _plain_file(directory, name, headers)
     return _passed_through(location, name, request.headers.get("range", ""), headers)

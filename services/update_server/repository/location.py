@@ -115,6 +115,8 @@ class Location:
         """Return something that changes when a directory's contents do, or nothing for a URL."""
         if self.directory is None:
             return b""
+        # These are the top files of a moved repository, of a plain one, and of an export in the OCI
+        # layout or in skopeo's `dir:` format.
         for name in (_MOVED_TO, "metadata/timestamp.json", artifact.LAYOUT_INDEX, "manifest.json"):
             with contextlib.suppress(OSError):
                 return (self.directory / name).read_bytes()

@@ -41,6 +41,7 @@ _NEWEST = 10
 """The releases of a channel whose notes are read, and whose files are looked for at a URL."""
 _WATCHED = 2
 """The releases of a channel whose files are looked for at a URL again at every reading."""
+# Strake's own fields in the TUF role that a channel signs for one release.
 _PRUNED = "x-strake-pruned"
 _CHANNEL_NOTES = "x-strake-notes"
 _MAX_NOTES = 64 * 1024
@@ -103,11 +104,11 @@ def read(
             package = packages[version]
             if package.offers[name].pruned:
                 continue
-            is_relevant = location.directory or rank < _NEWEST or is_barrier
+            is_looked_for = location.directory or rank < _NEWEST or is_barrier
             is_known_complete = rank >= _WATCHED and key in known_served
             signed_variants = {files.variant.name for files in offer.all_files}
             present_variants = signed_variants
-            if is_relevant and not is_known_complete:
+            if is_looked_for and not is_known_complete:
                 present_variants = _present(source, name, offer)
             if present_variants == signed_variants:
                 served.add(key)

@@ -1,4 +1,7 @@
-"""The behavior of one simulated machine. This module does no I/O."""
+"""The behavior of one simulated machine. This module does no I/O.
+
+The events have Omaha's names: `DEFERRED` declines or cancels an update, and `HELD` delays a reboot.
+"""
 
 from __future__ import annotations
 
@@ -98,6 +101,7 @@ class SimulatedMachine:
 
     def _install(self, offer: UpdateCheck) -> Life:
         version = offer.version
+        # A version that was rolled back is tried once more for each order or retry by an operator.
         has_new_order = offer.order not in ("", self._used_order)
         if version in self.failed and not has_new_order:
             why = f"{version} was rolled back on this machine"
