@@ -48,6 +48,8 @@ def reboot_now(call: Invocation) -> Result:
             lock_to_take = None
     pending = reboot_schedule.pending_reboot(agent_status.load())
     version = pending.version if pending else ""
+    # A drain hook may stop a program that inhibits the shutdown, so with hooks it is too early to
+    # tell. `prepared.reboot` checks in any case.
     if not any(hooks.hooks(hooks.DRAIN)):
         preparation.check_inhibitors(LockError)
     with (
@@ -86,7 +88,11 @@ def _is_held_by_hand(target: EtcdLock) -> bool:
 
 @contextlib.contextmanager
 def _taking_over() -> Iterator[None]:
-    """Get the record, interrupting an automatic reboot that is, for example, warning users."""
+    """Get exclusive use of the reboot record.
+
+    An automatic reboot that is using it, for example while it warns users, is stopped. It is
+    started again if the block fails.
+    """
     with reboot_record.exclusive(wait=False) as alone:
         if alone:
             yield

@@ -75,7 +75,11 @@ def _named_machine(call: Invocation) -> str:
 
 
 def _forget(released: FleetLock) -> None:
-    """Drop a slot from the record: a FleetLock server cannot be asked whether it is held."""
+    """Drop a released slot from the reboot record.
+
+    A FleetLock server cannot be asked whether a slot is held, so the machine would otherwise go on
+    reporting that it holds the lock.
+    """
     if os.geteuid() != 0:
         return
     with reboot_record.exclusive(wait=True):

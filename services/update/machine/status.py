@@ -152,8 +152,10 @@ class State:
         channel: the channel set with `--channel`, which overrides update.conf.
         followed: the channel of the first update check. It overrides the image's default, because a
             promoted image still names the channel that it was built for.
-        chosen_for: the installed version, if the channels that had carried it decided `followed`.
-        first_chosen: when that was first decided. Older metadata may lack a promotion.
+        chosen_for: set if `followed` was chosen as the most stable channel that had carried the
+            running version. It is that version.
+        first_chosen: when such a choice was first made. Metadata that was signed earlier may not
+            show that the version has been promoted to a more stable channel.
         history: the installations, oldest first. A staged version is the last entry.
         failed: versions that were rolled back. They are reinstalled only on explicit request.
         downgraded_from: versions that an update server took the machine back from. They are stored
@@ -202,7 +204,8 @@ class State:
     @property
     def rejected(self) -> frozenset[Version]:
         """The versions in `failed` that the owner rolled back or cancelled by hand."""
-        # Whether a version's last mention in the history is a failure. Not all versions have one.
+        # Whether a version's last mention in the history is a failure. A version in `failed` whose
+        # last mention is not one was put there by hand. One without any mention is left out.
         did_fail: dict[Version, bool] = {}
         for entry in self.history:
             did_fail[entry.previous] = False
@@ -212,6 +215,7 @@ class State:
     def retry_at(self, now: datetime.datetime) -> datetime.datetime | None:
         """Return the end of the pause before the last release is tried again, if it still lasts."""
         end = self.history[-1].retry_at if self.history else None
+        # An end beyond `RETRY_DELAY` from now means that the clock was set back, and is ignored.
         return end if end and now < end <= now + RETRY_DELAY else None
 
     def has_run(self, version: Version) -> bool:

@@ -90,7 +90,11 @@ def _wait_for_members(firmware: Firmware) -> tuple[list[Member], Selection]:
 
 
 def _own_members(firmware: Firmware) -> list[Member]:
-    """Return the members of this machine's array, with those that it was started from first."""
+    """Return the members of this machine's array.
+
+    The disks of the boot loader and of the running root come first. The first member decides which
+    array is this machine's, in case disks of another machine are attached.
+    """
     names = disks.candidates()
     starters = (_loader_disk(firmware, names), _root_disk())
     names.sort(key=lambda name: starters.index(name) if name in starters else len(starters))
@@ -118,7 +122,8 @@ def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str
     loader_disk = _loader_disk(firmware, disks.candidates())
     if loader_disk and _entry(loader_disk, disks.MEMBER, "NAME") == mirrored_disk.LABEL:
         return loader_disk
-    # GRUB names no disk, but it has noted this boot on its own disk while boots are counted.
+    # GRUB names no disk. But if the release is not marked good yet, GRUB has added the name of its
+    # UKI to the list of attempts on its own disk.
     grub_entry = re.search(r"strake\.entry=(\S+)", Path("/proc/cmdline").read_text())
     starters = []
     for name in names:
@@ -133,7 +138,12 @@ def _booted_disk(firmware: Firmware, names: Sequence[str], running: UUID) -> str
 
 
 def _bring_up_to_date(booted: str, current: Sequence[str], running: UUID) -> str:
-    """Give the booted disk what it has missed, and return the primary. Reboot if that matters."""
+    """Give the booted disk the boot files of a current disk, and return the primary.
+
+    The machine reboots if the right files might have started something else. If the booted disk
+    cannot take them, a current disk becomes the primary. But if the booted disk is also stale, and
+    has started a release that the current one would not have, the machine halts.
+    """
     with ExitStack() as stack:
         readable = _read_boot_files(stack, (booted, *current))
         sources = [

@@ -29,9 +29,14 @@ BIOS_ATTEMPTS = "loader/bios.env"
 """GRUB notes in this file what it has tried on its own disk."""
 _NO_ATTEMPTS = b"# GRUB Environment Block\n".ljust(4096, b"#")
 _UNSHARED = frozenset({"loader/random-seed", "NvVars"})
+"""Files that the boot loader or the firmware keeps for each disk. They are not copied."""
 _DRAFTS = (".new", ".part")
+"""The suffixes of files that are still being written."""
 _BIOS_LOADER = ((32 << 10, (1 << 20) - (32 << 10)), (0, 440))
-"""The offsets and sizes of GRUB's parts around the partition table. The BIOS starts the last."""
+"""The offsets and sizes of GRUB's two parts outside the partitions, in the order of copying.
+
+The boot code in the first sector comes last, because the BIOS starts it.
+"""
 _MAX_STEPS = 10_000
 
 DISK_ERRORS = (OSError, StrakeError)

@@ -67,4 +67,5 @@ def mounted(name: str) -> Iterator[DiskPaths]:
 
 def alert(text: str) -> None:
     """Show a line on all consoles, and in the journal."""
+    # <0> is the priority "emergency", which the kernel prints even on a quiet console.
     Path("/dev/kmsg").write_text(f"<0>mirror: {' '.join(text.split())[:800]}\n")

@@ -41,6 +41,9 @@ _SCRIPTS = Path("/usr/lib/strake")
 def request(devices: Sequence[Path]) -> None:
     """Mirror the running machine onto the disks of a config, or ask preinit to prepare that.
 
+    This takes two calls. Without an array, the size of STATE is written to a request file, for
+    `convert` in the next boot. With an array, the other disks are taken in.
+
     A mirror that has had that many disks is left alone, even if it lacks one now.
     """
     if mirrored_disk.array():
@@ -66,7 +69,10 @@ def request(devices: Sequence[Path]) -> None:
 
 
 def convert(size: int) -> None:
-    """Carry out the request in preinit, with STATE unmounted. It is safe to repeat."""
+    """Carry out the request in preinit, with STATE unmounted. It is safe to repeat.
+
+    `size` is the number of bytes that STATE had when the request was made.
+    """
     system = system_disk.find()
     assert system is not None
     name = system.directory.name
@@ -148,7 +154,10 @@ def _complete(running: Array, names: Sequence[str]) -> None:
 
 
 def _keeps_partitions(running: Array, name: str) -> bool:
-    """Return whether the machine runs from a disk that has left the array."""
+    """Return whether a disk must join without being erased, because the machine is using it.
+
+    That is so for the primary, and for a former member of this array that has something mounted.
+    """
     member = array.examine(name) if name in disks.candidates() else None
     in_sync = (array.examine(state.disk) for state in running.members if state.is_in_sync)
     is_former = member is not None and any(

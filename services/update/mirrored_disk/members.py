@@ -113,6 +113,7 @@ def survivor_after(
     newest = current[0]
     if is_degraded:
         # After a power cut between two superblocks, the absent member is one event ahead.
+        # The noted count is higher still, so that such a member is found to be outdated too.
         return Survivor(newest.array, newest.uuid, newest.events + 2)
     # If nothing was written in the absence of a member, that member has not fallen behind.
     is_void = known is not None and known.events >= min(member.events for member in current)

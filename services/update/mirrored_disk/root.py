@@ -26,6 +26,8 @@ def read_from(copies: Sequence[Path], size: int) -> None:
         return
     # dm-raid1 takes no fewer than two devices, but they may be the same.
     devices = copies if len(copies) > 1 else [*copies, *copies]
+    # A leg is a device with an offset. The log is in memory (core), and nosync declares the legs
+    # equal, so that nothing is copied between them.
     legs = [f"{device} 0" for device in devices]
     log = f"core 2 {_REGION_SECTORS} nosync"
     sectors = size // 512
@@ -35,7 +37,7 @@ def read_from(copies: Sequence[Path], size: int) -> None:
         _replace_table(ROOT_COPIES, table)
     else:
         _dmsetup("create", ROOT_COPIES, "--readonly", "--table", table)
-    if not has_raid_device:
+    if not has_raid_device:  # The dm-verity device, named root, still reads the slot directly.
         number = _dmsetup("info", "--columns", "--noheadings", "--options=major,minor", ROOT_COPIES)
         fields = _dmsetup("table", "root").split()
         fields[4:6] = number, number  # the devices of the data and of the hash tree

@@ -102,7 +102,11 @@ def next_step(wanted: Contents, copy: Contents, running: UUID | None) -> Step | 
 
 
 def affects_boot(step: Step) -> bool:
-    """Return whether a step can change what a disk boots. Firmware writes files of its own."""
+    """Return whether a step can change what a disk boots.
+
+    Of the files besides the UKIs, only those in `_LOADED` count. Firmware writes files of its own
+    to the ESP, and a difference in those must not cause a reboot.
+    """
     return not isinstance(step, CopyFile | EraseFile) or step.path.lower().startswith(_LOADED)
 
 

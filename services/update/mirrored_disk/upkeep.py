@@ -25,6 +25,7 @@ from services.update.mirrored_disk.members import Member
 _NOTED = mirrored_disk.DIRECTORY / "noted"
 """Names the members for which `note_members` has run in this boot."""
 _NEW_ARRAY_BYTES = 1 << 30
+"""An array of up to this size counts as new, and grows even while it lacks a disk."""
 _ESP_WRITERS = ("systemd-bless-boot.service", "strake-boot-chain.service")
 """They run once in a boot, and fail if the primary has died before."""
 
@@ -153,6 +154,7 @@ def _offer_to_firmware(firmware: Firmware, name: str) -> None:
         program = architectures.running().boot_file
         boot_entry.add(firmware, esp, boot_entry.load_option("System mirror", esp, program))
     except DISK_ERRORS as error:
+        # The prefix makes the line a warning in the journal.
         print(f"<4>the firmware has no boot entry for /dev/{name}: {error}")
 
 

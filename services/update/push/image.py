@@ -52,6 +52,7 @@ def running_blocks(_: Read) -> tuple[str, str]:
     machine = disk.this_machine()
     verity = machine.running
     with machine.slot(machine.running_slot) as slot:
+        # The slot's dm-verity hash tree follows its data. The tree's leaves are the digests.
         slot.seek(verity.start * BLOCK)
         leaves = verity.leaves(slot.read(sum(verity.level_sizes) * BLOCK))
     return base64.b64encode(verity.salt).decode(), base64.b64encode(leaves).decode()

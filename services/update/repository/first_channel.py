@@ -58,6 +58,8 @@ def choose_channel(
     """
     candidates = BRANCHES[BRANCHES.index(default) :][::-1]  # from the most stable to `default`
     unreachable: dict[str, StrakeError] = {}
+    # Each channel may have its own server, and `server` is the name of that channel. A server's
+    # snapshot is believed about its own channel and the more stable ones.
     for server in candidates:
         try:
             roles = roles_at(server)
@@ -67,6 +69,7 @@ def choose_channel(
         as_stable_as_server = candidates[: candidates.index(server) + 1]
         if name := _first_carrier(as_stable_as_server, running, roles, unreachable):
             return name
+        # If no more stable channel has any release, the image cannot have been promoted.
         stabler = candidates[:-1]
         if not any(_has_releases(name, roles) for name in stabler):
             return default

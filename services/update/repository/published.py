@@ -2,8 +2,8 @@
 
     update-engine services.update.repository.published VERSION SUFFIX FILE
 
-SUFFIX is the end of the artifact's name, such as `-toolbox.tar`. Another architecture gets its own
-file instead. The artifact comes from the update repository.
+SUFFIX is the end of the artifact's name, such as `-toolbox.tar`. It is adapted to the machine's
+architecture. The artifact comes from the update repository.
 FILE is created only if the download matches the channel's signed metadata.
 """
 
@@ -41,6 +41,7 @@ def connect(
     """
     config = settings.load()
     channel = config.effective_channel(status.load())
+    # Only a session in the agent's own cache notes expired metadata for `strakectl status`.
     source = sources.source(config, channel, origin, record=cache == _CACHE)
     root = trust.PINNED_ROOT.read_bytes()
     now = datetime.datetime.now(datetime.UTC)

@@ -67,7 +67,10 @@ def _with_token(settings: Settings, channel: str, location: str) -> Settings:
 
 
 def with_demand(repository: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:
-    """Return a source that carries the owner's policy for rebuilders."""
+    """Return a source that carries the owner's policy for rebuilders.
+
+    Rebuilders sign statements that they have reproduced a release. Those are kept below `work`.
+    """
     return replace(
         repository,
         rebuilder_policy=settings.rebuilder_policy,

@@ -1,11 +1,12 @@
 """Keep update.conf usable after a rollback to a release that cannot ask an update server.
 
 Such a release refuses a SERVER that ends in /v1/update, takes GROUP as a channel, and ignores keys
-that it does not know. It would never update again. So the short form is rewritten into the long
-form, which means the same to this release: SERVER and GROUP name the repository and the channel,
-and UPDATE_SERVER and UPDATE_GROUP name the update server and the group.
+that it does not know. It would never update again. So the *short form*, in which SERVER names an
+update server or GROUP a group on it, is rewritten into the *long form*. That means the same to this
+release: SERVER and GROUP name the repository and the channel, and UPDATE_SERVER and UPDATE_GROUP
+name the update server and the group.
 
-The last base that cannot ask an update server is 2026-12-26.
+The last base (version of Strake's sources) that cannot ask an update server is 2026-12-26.
 """
 
 from __future__ import annotations
