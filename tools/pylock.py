@@ -27,6 +27,7 @@ from tools.workspace import repo_root
 
 DIRECTORY = Path("3rdparty/python")
 _GLIBC_MINORS = (39, 35, 34, 31, 28, 27, 26, 24, 17, 12, 5)
+"""The N of the accepted wheel tags `manylinux_2_N`. pip needs each tag named by itself."""
 
 
 class PyLockError(StrakeError):
@@ -168,6 +169,7 @@ class Resolver:
             "-qq",
         ]
         argv += ["--disable-pip-version-check", "--ignore-installed", "--only-binary", ":all:"]
+        # pip accepts the flags of another platform only with --target. A dry run leaves it unused.
         argv += ["--target", self.work / "none", "--report", report, *target.pip_flags()]
         if not deps:
             argv.append("--no-deps")

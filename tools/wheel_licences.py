@@ -6,7 +6,8 @@
 
 The value is an SPDX expression, or empty if the metadata does not determine one. The sources are,
 in order (core metadata 2.4, PEP 639): License-Expression, a well-known spelling in License, and a
-classifier that means exactly one licence. Multiple classifiers are ambiguous (AND or OR).
+classifier that means exactly one licence. Multiple classifiers are ambiguous (AND or OR), so with
+them only License-Expression counts.
 """
 
 from __future__ import annotations

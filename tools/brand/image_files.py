@@ -31,7 +31,11 @@ _WHEELS_PTH = "usr/lib/python3/dist-packages/00-wheels.pth"
 _WHEELS_FIRST = (
     f'import sys; sys.flags.no_user_site or sys.path.insert(-1, "/{package_settings.WHEELS}")\n'
 )
-"""A brand's wheels hide Debian's modules, but not from Strake's programs, which run with `-s`."""
+"""The content of `_WHEELS_PTH`, which puts a brand's wheels ahead of Debian's modules.
+
+When Python runs the line, Debian's directory is the last entry of `sys.path`. Strake's programs run
+with `-s`, which sets `no_user_site`, and so do not see the wheels.
+"""
 
 
 def render_files(brand: Brand, version: Version, flavor: str = flavors.LEAN) -> dict[str, bytes]:

@@ -110,7 +110,8 @@ class Brand:
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
         images: the container images that releases carry, which are built from `images/`.
-        flavors: the stored names of the flavors that releases have. Commands use the first.
+        flavors: the flavors that releases have, with lean under its stored name, "default".
+            Commands use the first.
         package_sets: the addresses of further package sets, which are unpacked into the image.
         formats: the image formats that releases have besides the raw disk, or None for all.
         architectures: the architectures that releases have besides x86-64.

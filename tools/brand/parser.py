@@ -143,16 +143,18 @@ def read_brand(top: Table, directory: Path) -> Brand:
     add = top.table("add", required=False)
     clean = top.table("clean", required=False)
     lines = read_lines(channels)
-    drivers = modules.read(top)
-    extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
-    top.ignore("formats")  # so that the error about a misspelt key lists it
+    own_modules = modules.read(top)
+    extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(own_modules))
+    # `ignore` marks a key as known, so that the error about a misspelt key lists it. That is needed
+    # for the keys that are read only if they are present.
+    top.ignore("formats")
     listed_flavors = _flavors(top, add)
     if add.strings("kernel_fragments", LINE, ()) and flavors.LEAN not in listed_flavors:
         top.fail(
             "kernel_fragments would have no effect: the metal flavor has Debian's kernel",
             'set flavors = ["lean"] or ["lean", "metal"] at the top, or remove the fragments',
         )
-    if drivers and flavors.METAL not in listed_flavors:
+    if own_modules and flavors.METAL not in listed_flavors:
         top.fail(
             "only the metal flavor's kernel can load a [[kernel_module]]",
             'add "metal" to flavors at the top',
@@ -195,7 +197,7 @@ def read_brand(top: Table, directory: Path) -> Brand:
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
         licence=top.string("licence", _LICENCE, ""),
         extensions=tuple(dict.fromkeys(extensions)),
-        kernel_modules=drivers,
+        kernel_modules=own_modules,
         images=_images(top),
         flavors=listed_flavors,
         package_sets=add.strings("package_sets", _ADDRESS, ()),

@@ -51,6 +51,8 @@ _SETTINGS = {
     "pidfile": "/run/docker.pid",
     "userland-proxy": False,
 }
+# dockerd finds this wrapper first in its PATH. It edits the OCI configuration of each build step
+# with the jq program `_STEP_FILTER`, and then runs the real runc.
 _RUNC = """\
 #!/bin/sh
 # Adapt a step to a user namespace that has no cgroups, no sysfs and perhaps no group `tty`.
@@ -79,6 +81,7 @@ _ONE_ID_HINT = (
     "uidmap) and give your account ranges in /etc/subuid and /etc/subgid"
 )
 _ID_SYMPTOMS = ("chown", "subordinate", "setgroups", "setgid", "setuid", "not mapped", "uid 0")
+"""Words in a failed build's output which suggest that it needed other IDs than root's."""
 
 
 @contextmanager
@@ -213,6 +216,7 @@ def _connect(address: str, process: subprocess.Popen[bytes], log: IO[bytes]) -> 
 
 def _start_error(log: IO[bytes]) -> DaemonError:
     cause = _last_line(log)
+    # The launcher reports a failure to set up the namespaces with the prefix "sandbox: ".
     hint = _NAMESPACES_HINT if cause.startswith("sandbox: ") else f"see {log.name}"
     cause = cause.removeprefix("sandbox: ")
     return DaemonError(f"the private BuildKit daemon did not start: {cause}", hint)

@@ -34,7 +34,11 @@ def fields(flag: str, text: str) -> dict[str, str]:
 
 
 def pairs(flag: str, texts: Iterable[str], defaults: Mapping[str, str] | None) -> dict[str, str]:
-    """Parse `NAME=VALUE`s. A bare name has its value in `defaults`, or without them is empty."""
+    """Parse `NAME=VALUE`s.
+
+    A bare `NAME` takes its value from `defaults`, and is left out if it is not there. If `defaults`
+    is None, its value is empty.
+    """
     values = {}
     for name, equals, value in (text.partition("=") for text in texts):
         if not name:
@@ -184,7 +188,10 @@ def size(flag: str, text: str) -> int:
 
 
 def attestations(texts: Iterable[str], shorthands: Mapping[str, str | None]) -> dict[str, str]:
-    """Return the frontend's options for `--attest`, and for `--provenance` and `--sbom`."""
+    """Return the frontend's options for `--attest`, and for `--provenance` and `--sbom`.
+
+    `shorthands` has the values of the latter two, such as {"provenance": "mode=max", "sbom": None}.
+    """
     wanted = list(texts)
     for kind, value in shorthands.items():
         if value is None or value.lower() in ("false", "0"):

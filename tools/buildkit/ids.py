@@ -32,6 +32,7 @@ def map_ids(pid: int) -> bool:
         return True
     (maps / "setgroups").write_text("deny")
     for kind, number in (("uid", os.geteuid()), ("gid", os.getegid())):
+        # A map can be written only once, and newuidmap may have worked before newgidmap failed.
         if not (maps / f"{kind}_map").read_text():
             (maps / f"{kind}_map").write_text(f"0 {number} 1\n")
     return False

@@ -140,7 +140,7 @@ def _put(root: str, path: str, mode: int, text: str) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     if target.is_symlink():
         target.unlink()
-    elif target.exists():
+    elif target.exists():  # The tree's files in /etc are read-only bind mounts, one for each.
         enter.check(enter.libc.umount2(bytes(target), enter.MNT_DETACH), f"replace {path}")
     target.write_bytes(os.fsencode(text))
     target.chmod(mode)

@@ -82,7 +82,11 @@ def _create(root: Path, target: Path, tools: EditorTools) -> None:
 
 
 def _locked_packages() -> Path:
-    """Return the directory of the default lock, also if this Python is itself an editor's."""
+    """Return the directory in which the running Python has the project's locked packages.
+
+    It is found through pytest, because this Python may itself be an editor's environment, whose own
+    site-packages has none of them.
+    """
     return Path(str(metadata.distribution("pytest").locate_file("")))
 
 

@@ -96,6 +96,7 @@ def _ca_env() -> dict[str, str]:
     listed = run([*pip, "config", "list"], base=os.environ, check=False).text
     configured = re.findall(r"(?m)^(?:global|install)\.cert='(.+)'$", listed)
     host = (ssl.get_default_verify_paths().cafile, *filter(os.path.isfile, _HOST_BUNDLES))
+    # pip lists `global.cert` before `install.cert`, which overrides it.
     candidates = (os.environ.get("PIP_CERT"), *reversed(configured), *host)
     file = next((candidate for candidate in candidates if candidate), "")
     return {"NODE_EXTRA_CA_CERTS": file} if file else {}

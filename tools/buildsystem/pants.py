@@ -22,9 +22,11 @@ from tools.sandbox import hints
 POLL_INTERVAL_S = 0.2
 
 _ERROR = re.compile(r"(?:(?:StepFailed|LayoutError): (?:error: )?|error: )(.+)")
+"""Captures a step's error message, which Pants may print after the name of an exception."""
 _STARTING = re.compile(r"\[INFO\] Starting: Step (\S+)$")
 _COMPLETED = re.compile(r"\[INFO\] Completed: Step (\S+)$")
 _MISSING = re.compile(r"ResolveError: .*?(?:the address '(\S+)'|address (\S+)) from CLI")
+"""Captures an unknown target's address, in either of the two wordings that Pants has."""
 _LIST_TARGETS = "./pants --filter-target-type=strake_step list ::"
 _NO_PACKAGE = re.compile(r"No matching distribution found for (\S+)")
 _CONNECTION = re.compile(r"certificate verify failed[^(']*|\[Errno -?\d+\] [^']+")
@@ -91,6 +93,7 @@ class LogFollower(threading.Thread):
         return sorted(self._logs.glob("*.log"))
 
     def _poll(self) -> None:
+        # A step that ends during this poll may still add lines, so it is dropped only by the next.
         ended = self._ended.copy()
         for path in self._paths():
             if path.stem not in self._followed:
@@ -107,6 +110,7 @@ class LogFollower(threading.Thread):
             self._offsets[path] = start + complete_bytes
             for raw in data[:complete_bytes].decode("utf-8", "replace").splitlines():
                 _timestamp, _, text = raw.partition(" ")
+                # The step has fallen back to Debian's slow snapshot archive.
                 if text == snapshot.NOTICE:
                     snapshot.announce()
                 else:
@@ -238,6 +242,7 @@ def _last_step_error(output: str) -> tuple[str, str]:
 def _no_target(target: str, output: str) -> BuildError:
     """Return the error for an unknown target address, suggesting the closest match."""
     folder, _, name = target.partition(":")
+    # Pants lists the targets of the folder in lines such as "  * :kernel".
     near = get_close_matches(name, re.findall(r"^ +\* :(\S+)$", output, re.MULTILINE), 1)
     message = f"there is no target {target}"
     if near:

@@ -58,6 +58,7 @@ class _Writer:
         return real
 
     def put(self, node: Node, path: str) -> None:
+        """Store a node at `path`. A directory that exists already keeps its mode and owner."""
         folder, name = posixpath.split(path)
         if name.startswith(layers.WHITEOUT):
             raise ContainerfileError(f"/{path}: an image cannot have a file with this name")
@@ -104,6 +105,7 @@ def copy(stage: Stage, instruction: Instruction, source: Mapping[str, Node], scr
             writer.put_contents(unpacked, "", destination)
         else:
             path = posixpath.join(destination, name) if is_into_directory else destination
+            # A hard link names another path in `target`. Its copy is a file of its own.
             writer.put(replace(node, target=""), path)
     return writer.tree
 

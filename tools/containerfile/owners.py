@@ -115,8 +115,10 @@ class Recorder:
             flags = _AT_SYMLINK_NOFOLLOW if call == _LCHOWN else 0
         uid = _signed(uid)
         gid = _signed(gid)
+        # sed -i and useradd give a new file the owner that stat(2) shows for the old one. Here that
+        # is always the namespace's only user, and not the recorded owner, so the call is ignored.
         if call == _FCHOWN and uid in (-1, os.getuid()) and gid in (-1, os.getgid()):
-            return  # sed -i and useradd preserve what stat(2) shows, which is not the real owner
+            return
         path = _string(pid, path_address) if path_address else b""
         handle = _open(pid, _signed(dir_fd), path, flags)
         self._set_owner(handle, uid, gid)

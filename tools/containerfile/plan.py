@@ -28,7 +28,7 @@ class StagePlan:
 
 @dataclass(frozen=True, slots=True)
 class ContainerfilePlan:
-    """The stages, and the values of the arguments: those given, and the global defaults."""
+    """The stages, and the global `arguments`: the platform's, and those before the first FROM."""
 
     stages: Sequence[StagePlan]
     arguments: Mapping[str, str]

@@ -169,7 +169,12 @@ def script_of(instruction: Instruction) -> str:
 
 
 def _command(stage: Stage, instruction: Instruction) -> tuple[list[str], list[Mount]]:
-    """Return the command line, and the mount of its script if that names an interpreter."""
+    """Return the command line, and the mount of its script if that names an interpreter.
+
+    `RUN <<EOF`, with nothing else on the line, runs the here-document itself: as a file if it
+    starts with `#!`, and otherwise in the shell. In any other RUN, the shell gets the command
+    together with its here-documents.
+    """
     documents = instruction.heredocs
     if not documents or instruction.text != documents[0].marker:
         if not (argv := settings.command_line(stage, script_of(instruction))):

@@ -50,7 +50,7 @@ def _cmd(stage: Stage, instruction: Instruction) -> None:
 
 def _entrypoint(stage: Stage, instruction: Instruction) -> None:
     stage.settings["Entrypoint"] = command_line(stage, instruction.text)
-    if not stage.has_own_command:
+    if not stage.has_own_command:  # As in Docker, ENTRYPOINT drops the base image's CMD.
         stage.settings.pop("Cmd", None)
 
 

@@ -40,6 +40,7 @@ class Stage:
         arguments: the values of the stage's ARG instructions.
         is_system: whether the stage descends from `FROM strake`.
         written_by: for each path that an instruction changed, the last one's `FILE:LINE`.
+        has_own_command: whether the stage has had a CMD instruction.
     """
 
     def __init__(self, base: oci.Image, *, is_system: bool = False) -> None:

@@ -28,7 +28,10 @@ _HEREDOC_OR_QUOTED = re.compile(
     r"""(?<![^\s\d])<<(?P<dash>-?)(?P<quote>["']?)(?P<name>[A-Za-z_][\w.-]*)(?P=quote)"""
     r"""|\\.|"(?:\\.|[^"\\])*"|'[^']*'"""
 )
-"""Matches a marker such as `<<EOF`. Escapes and quoted text match too, to skip any `<<` in them."""
+"""Matches a marker such as `<<EOF`. Escapes and quoted text match too, to skip any `<<` in them.
+
+A marker must come at the start, or after white space or the number of a file descriptor.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -204,7 +204,7 @@ async def _keep_halts(conn: AsyncConnection, replaced: Replaced, now: float) -> 
     paused = []
     added = []
     lost = []
-    for later in replaced.groups:  # Each is a group as it was later than the backup.
+    for later in replaced.groups:  # `later` is a group's state after the backup was made.
         key = later.app_id, later.id
         is_held = later.halts or later.paused_at
         # A channel's default group belongs to the operating system, and has the channel's name.

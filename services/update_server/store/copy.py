@@ -50,6 +50,7 @@ async def copy(source: Database, target: AsyncConnection, say: Callable[[str], N
             if target.dialect.name == "postgresql" and declared.autoincrement_column is not None:
                 next_id = sa.func.coalesce(sa.func.max(portable.c.id), 0) + 1
                 await _set_next_id(target, declared, next_id)
+    # After a restore, the audit log's next ID can be far above its highest one.
     if target.dialect.name == "postgresql":
         await _set_next_id(target, schema.audit, audit.NEXT_ID)
     return total

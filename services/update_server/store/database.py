@@ -35,6 +35,7 @@ class Database:
         self.engine = engine
         self.name = name
         """The location without a password, for messages."""
+        # SQLite allows one writer at a time, so this process's transactions queue here.
         self._writer: asyncio.Lock | contextlib.nullcontext[None] = (
             asyncio.Lock() if engine.dialect.name == "sqlite" else contextlib.nullcontext()
         )
@@ -135,6 +136,7 @@ def _sqlite(path: Path) -> AsyncEngine:
         os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
     engine = create_async_engine(
         sa.URL.create("sqlite+aiosqlite", database=str(path)),
+        # The driver begins no transactions by itself. `Database.write` does that.
         connect_args={"isolation_level": None, "timeout": 30},
     )
 

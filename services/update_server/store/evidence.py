@@ -68,6 +68,7 @@ async def snapshot(
         departed = recorded.where(_machine.group_id.is_distinct_from(rollout.group_id))
         rows = present.where(_in_group(rollout)).union_all(departed).subquery()
     else:
+        # This means "has a failure", in a form that can use the index on `failure`.
         rows = recorded.where(_record.failure > "").subquery()
     grouped = await conn.execute(sa.select(rows, sa.func.count()).group_by(*rows.c))
     unmatched_canaries = await unmatched(conn, rollout) if is_complete else ()

@@ -96,10 +96,10 @@ async def delete_old(conn: AsyncConnection, before: float, most: int) -> int:
         rollout.group_id == columns.group_id,
         rollout.version == columns.version,
     )
-    holds_back = columns.member & ~columns.succeeded & (columns.failure != "")
-    holds_back |= columns.member & is_current.where(rollout.percent < 100)
+    is_awaited = columns.member & ~columns.succeeded & (columns.failure != "")
+    is_awaited |= columns.member & is_current.where(rollout.percent < 100)
     old = sa.select(*_table.primary_key).where(
-        columns.changed_at < before, ~holds_back, ~(has_machine & is_current)
+        columns.changed_at < before, ~is_awaited, ~(has_machine & is_current)
     )
     chosen = old.limit(most).correlate(None)
     deleted = await conn.execute(_table.delete().where(sa.tuple_(*_table.primary_key).in_(chosen)))

@@ -71,6 +71,7 @@ class Address:
                 link.setsockopt(*option)
         # A replica that hangs or loses its network must not keep a group locked.
         await conn.execute("SET idle_in_transaction_session_timeout = '30s'; SET jit = off")
+        # `Database.write` promises that a commit is on disk. A stricter setting is left alone.
         if await conn.fetchval("SHOW synchronous_commit") == "off":
             await conn.execute("SET synchronous_commit = on")
         return conn
@@ -153,6 +154,7 @@ def _by_address(hosts: str, query: dict[str, str]) -> str:
     `db:5433` with `hostaddr=10.0.0.1,::1` gives `10.0.0.1:5433,[::1]:5433`.
     """
     host_names = query.pop("host", "") or hosts
+    # asyncpg gets only the addresses, and so could not verify a certificate for a host's name.
     if host_names and (
         query.get("sslmode") == "verify-full" or query.get("sslrootcert") == "system"
     ):

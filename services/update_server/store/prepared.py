@@ -105,7 +105,7 @@ class Rows:
         if self._replace:
             new = {name: statement.excluded[name] for name in self._replace}
             statement = statement.on_conflict_do_update(index_elements=table.primary_key, set_=new)
-        return statement.inline()
+        return statement.inline()  # SQLAlchemy then adds no RETURNING for a generated key.
 
 
 def one_of(

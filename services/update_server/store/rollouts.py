@@ -174,8 +174,8 @@ async def recounted(
 ) -> Rollout:
     """Return a rollout for display, whose stage's counts are as new as those of its progress.
 
-    The stored counts are those of the ticker's last count. They are returned as they are for a
-    large group whose rollout is below 100 %.
+    The stored counts come from the ticker, the background task that widens rollouts, and may be
+    some seconds old. They are returned as they are for a large group whose rollout is below 100 %.
     """
     if rollout.ended_at is not None:
         return rollout
@@ -187,6 +187,7 @@ async def recounted(
     group = await groups.get(conn, rollout.app_id, rollout.group_id)
     state = GroupState(await catalog.load(conn, rollout.app_id), group, rollout, files=files)
     snapshot = await evidence.snapshot(conn, state, rollout, now)
+    # With `since=now`, the tick only counts, and no soak time passes. Its result is not stored.
     new = widening.tick(state, rollout, group_count, snapshot, now, since=now)
     if new.stage != rollout.stage:  # The stage has just passed, and the ticker is about to end it.
         return rollout

@@ -1,6 +1,7 @@
 """The tables. A change here needs a migration in `migrations/versions`; a test compares the two.
 
-The fields of most tables are explained at their records in `model`.
+The fields of most tables are explained at their records in `model`. A dated *base* in a comment is
+a version of Strake, as CHANGELOG.md names it.
 """
 
 from __future__ import annotations
@@ -296,6 +297,7 @@ tokens = sa.Table(
     *_required(sa.JSON, "roles"),
     *_required(sa.Double, "created_at"),
     *_optional(sa.Double, "expires_at", "last_used_at"),
+    # For a session, the token with which its user logged in.
     *_optional(sa.Text, "parent_id"),
     sa.ForeignKeyConstraint(["parent_id"], ["tokens.id"], ondelete="CASCADE"),
     sa.UniqueConstraint("digest"),

@@ -83,7 +83,11 @@ async def note_forgotten(
 
 
 async def age_out(conn: AsyncConnection, before: float) -> None:
-    """Delete the problems that were last seen before a time. Their machines become forgotten."""
+    """Delete the problems that were last seen before a time.
+
+    A machine that named an unknown group is then kept as `FORGOTTEN`. That mark is removed from all
+    machines that are registered by now.
+    """
     old = strays.delete().where(strays.c.last_seen < before, strays.c.problem != FORGOTTEN)
     deleted = (await conn.execute(old.returning(strays))).all()
     values = [

@@ -13,6 +13,7 @@ from alembic.script import ScriptDirectory
 from services.update_server.errors import ConflictError
 
 _ADVISORY_LOCK = 0x4F4D414841
+"""The key of the PostgreSQL lock under which one replica migrates. It spells OMAHA."""
 
 
 def revision_of(conn: sa.Connection) -> str | None:
@@ -36,6 +37,7 @@ def upgrade(conn: sa.Connection, target: str = "head") -> None:
             f"the database has schema {unknown.pop()}, which is newer than this server",
             "run the newer server, or restore a backup from before the upgrade",
         )
+    # This does what `alembic upgrade` does, but on the caller's connection and without an env.py.
     with EnvironmentContext(
         Config(), scripts, fn=lambda heads, _: scripts._upgrade_revs(target, heads)
     ) as environment:
