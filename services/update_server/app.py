@@ -178,7 +178,11 @@ class App:
             return await closed.load(conn, has_login=self._has_login)
 
     async def _may_read(self, request: Request, name: str) -> bool:
-        """Return whether a request may read a file of the repository."""
+        """Return whether a request may read a file of the repository.
+
+        A *closed* file needs a machine credential, and one for any group of the OS will do. All
+        other files are public.
+        """
         caller = await self._credentials.identify(request.headers.get("authorization"))
         if caller and any(grant.app_id in (None, omaha.OS_APP_ID) for grant in caller.grants):
             return True
@@ -187,9 +191,9 @@ class App:
     async def _may_lock(self, request: Request, client: str) -> bool:
         """Return whether a request may take or release the reboot lock in a client's name.
 
-        If the locks are closed, the request needs a valid machine credential. `client` may be the
-        lock ID of a machine whose update group requires credentials. The request's credential must
-        then be valid for that group.
+        The locks are closed if a flag says so, or if a group requires credentials. The request then
+        needs a valid machine credential. If `client` is the lock ID of a machine in such a group,
+        the credential must be valid for that group.
         """
         if not (self._options.require_lock_credential or (await self._closed()).locks):
             return True

@@ -77,6 +77,7 @@ class _Protocol(HttpToolsProtocol):
         super().connection_lost(exc)
 
     def data_received(self, data: bytes | memoryview) -> None:
+        # The parser's callbacks below run within the inherited method, and may end the head.
         self._head_bytes += len(data)
         super().data_received(data)
         if self._in_body:
@@ -98,6 +99,7 @@ class _Protocol(HttpToolsProtocol):
         super().on_message_complete()
 
     def on_response_complete(self) -> None:
+        # `pipeline` has the requests that the client has sent without waiting for this response.
         self._idle_since = None if self.pipeline else self.loop.time()
         super().on_response_complete()
 

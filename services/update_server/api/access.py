@@ -94,7 +94,7 @@ class Access:
                 grant.allows(Role.VIEWER, app_id or grant.app_id, group_id) for grant in grants
             )
             if not may_read:
-                self.caller.require(Role.VIEWER, app_id, group_id)
+                self.caller.require(Role.VIEWER, app_id, group_id)  # This raises.
         allowed = sa.or_(sa.false(), *(within(grant.app_id, grant.group_id) for grant in grants))
         return sa.and_(allowed, within(app_id, group_id))
 
@@ -122,6 +122,7 @@ async def one(conn: AsyncConnection, query: sa.Select[Any], name: str) -> sa.Row
 async def require_app(conn: AsyncConnection, app_id: str, *, lock: bool = False) -> sa.Row[Any]:
     """Return an application's row. The lock makes changes to its catalog take turns."""
     query = schema.applications.select().filter_by(id=app_id)
+    # This is FOR NO KEY UPDATE, which does not block the writing of rows that refer to this one.
     query = query.with_for_update(key_share=True) if lock else query
     return await one(conn, query, f"application {app_id}")
 

@@ -1,4 +1,10 @@
-"""Applications, and their packages and channels."""
+"""Applications, and their packages and channels.
+
+The *signed* application is the operating system, whose packages come from the release repository.
+Such a package has an *offer* for each of the repository's channels that lists it. Each channel of
+this server names one of those as its *source*. Other applications get their packages through this
+API, as files at URLs.
+"""
 
 from __future__ import annotations
 
@@ -267,7 +273,11 @@ async def delete_channel(access: Authenticated, app_id: AppId, name: str) -> Non
 
 
 async def _source(conn: AsyncConnection, app_id: str, new: NewChannel) -> str:
-    """Return the repository's channel for a new channel, which may be left out if it is clear."""
+    """Return the source of a new channel. Raises InvalidError.
+
+    If none is given, it is the repository's channel of the same name. Failing that, it is the only
+    one that offers the given version, or the only one at all.
+    """
     known = await catalog.load(conn, app_id)
     names = {name for package in known.packages.values() for name in package.offers}
     names |= {channel.source for channel in known.channels.values()}

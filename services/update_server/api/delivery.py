@@ -1,8 +1,8 @@
 """Sends the queued deliveries to their webhooks, at least once and in order.
 
-A replica claims a webhook's oldest delivery by moving its due time into the future. If the replica
-dies, the delivery becomes due again. Each webhook has its own task, so a slow receiver delays only
-its own deliveries.
+A *delivery* is one audit entry, as JSON, that one webhook has not accepted yet. A replica claims a
+webhook's oldest delivery by moving its due time into the future. If the replica dies, the delivery
+becomes due again. Each webhook has its own task, so a slow receiver delays only its own deliveries.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ _tls = functools.cache(client_context)
 
 
 async def client() -> httpx.AsyncClient:
+    """Return an HTTP client for `post`, which has its own time limit. The CAs load in a thread."""
     return httpx.AsyncClient(verify=await asyncio.to_thread(_tls), timeout=None)
 
 

@@ -121,6 +121,7 @@ async def approve_rollout(access: Authenticated, rollout_id: RolloutId) -> Rollo
 
     async def approve(conn: AsyncConnection, rollout_id: int, now: float) -> model.Rollout:
         rollout = await rollouts.approve(conn, rollout_id, access.caller.user, now)
+        # The error below rolls the transaction back, and the approval with it.
         initiator = await _initiator(access, conn, rollout)
         caller = access.caller
         same_subject = bool(caller.subject) and initiator.subject == caller.subject
@@ -221,7 +222,11 @@ async def _record(
 
 
 async def _initiator(access: Access, conn: AsyncConnection, rollout: model.Rollout) -> audit.Actor:
-    """Return the user who started a rollout, or whose change made the server start it."""
+    """Return the user who started a rollout, or whose change made the server start it.
+
+    That change is the newest one in the audit log, to the group or its channel, that either named
+    the rollout's version, or changed one of `_CHOICES` just before the rollout was created.
+    """
     if rollout.created_by != audit.SERVER.name:
         return audit.Actor(rollout.created_by, subject=rollout.creator_subject)
     group = await _group(access, conn, rollout.app_id, rollout.group_id)

@@ -119,7 +119,11 @@ async def finish_login(request: Request) -> Response:
 
 
 async def _own_name(request: Request, user: str, subject: str) -> str:
-    """Return a user's name, with the subject if another user has logged in under it before."""
+    """Return a user's name, with the subject if another user has logged in under it before.
+
+    The *subject* is the provider's permanent ID for a user. A name, which is usually an e-mail
+    address, belongs to the first subject that the audit log shows with it.
+    """
     log = schema.audit.c
     logins = sa.select(log.subject).where(
         log.app_id.is_(None),

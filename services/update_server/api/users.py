@@ -114,7 +114,11 @@ async def delete_user(access: Authenticated, user: str) -> None:
 async def _delete(
     conn: AsyncConnection, which: sa.ColumnElement[bool], name: str
 ) -> Sequence[sa.Row[Any]]:
-    """Delete tokens and return their rows, unless that takes the last lasting admin token."""
+    """Delete tokens and return their rows. Raises NotFoundError, ConflictError.
+
+    If there are tokens that never expire and are admin of the whole server, one must remain. The
+    error rolls the deletion back.
+    """
     lasting = tokens.select().filter_by(kind="api", expires_at=None).order_by(tokens.c.id)
     lasting_rows = await conn.execute(lasting.with_for_update())
     admins = {row.id for row in lasting_rows if Role.ADMIN in row.roles}

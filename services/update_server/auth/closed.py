@@ -1,7 +1,9 @@
 """Which of the repository's files, and whether the reboot locks, need a machine credential.
 
 - A group that requires a credential closes the files of its channel, and all reboot locks.
+- If that closes every channel that a group follows, all other files are closed too.
 - If the server needs a login to read the repository, all files are closed.
+- The operating system's setting `open_access` overrides these rules, and opens everything.
 """
 
 from __future__ import annotations

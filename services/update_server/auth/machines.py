@@ -28,6 +28,8 @@ class MachineCredentials:
         if time.monotonic() - self._since >= CACHE_SECONDS:
             self._known = {}
             self._since = time.monotonic()
+        # If the cache is replaced during the query, the result goes into the old one, and so is not
+        # relied on for longer than `CACHE_SECONDS`.
         known = self._known
         if secret not in known:
             try:

@@ -168,7 +168,8 @@ def verify(token: str, keys: Claims, issuer: str, provider: Provider, attempt: A
                     options={"require": ["exp", "iat", "sub"]},
                 )
             except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError):
-                continue
+                continue  # Another key signed it, perhaps one of another type.
+            # `azp`, the authorized party, is the client to which the token was issued.
             is_for_us = claims.get("azp", provider.client_id) == provider.client_id
             if is_for_us and claims.get("nonce") == attempt.nonce:
                 return claims

@@ -90,7 +90,9 @@ def _update_check(
     package = decision.package
     wait = decision.wait
     reason = omaha.Reason(wait.reason, wait.text) if wait else None
-    # A client that does not name its staged version would take an offer as permission to reboot.
+    # A package that comes with a wait means: install it, but do not reboot yet (`hold_reboot`). If
+    # the machine has it staged already, it is offered only to a client that names its staged
+    # version. Any other client would take the offer as permission to reboot.
     if package is None or (wait and decision.staged and not app.staged_version):
         return omaha.UpdateCheck(poll_interval_s=answer.interval, reason=reason)
     metadata_size = str(package.metadata_size or "")

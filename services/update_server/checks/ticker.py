@@ -195,9 +195,11 @@ class Ticker:
             now = self._clock()
             if silent_since:
                 await self._mark_silent(conn, locked, silent_since, now)
+            # With no machine IDs, this loads only the earlier rollouts.
             await load_participants(conn, [locked], (), unlocked.earlier)
             state.files = self._files
             self._advance(state, counted, counts, now, since)
+            # The alarms are not counted again under the lock.
             state.group = replace(
                 state.group,
                 outdated_since=unlocked.group.outdated_since,

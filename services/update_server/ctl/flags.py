@@ -1,4 +1,6 @@
-"""The command line and its help. Unlike in the original, global flags may follow the command.
+"""The command line and its help. Global flags may follow the command.
+
+"The original" is CoreOS's tool of the same name, which takes them only before the command.
 
 A command's handler takes a `Call`, and a heading that only has subcommands has none. A last word
 with `...` in its `usage` takes all that follows, flags included. A `standalone` command gets all
@@ -122,7 +124,7 @@ def _subcommand(
     name = f"{parent.name} {rest[index]}".strip()
     if name in commands:
         del rest[index]
-    elif not parent.usage:
+    elif not parent.usage:  # If the parent takes arguments, the word is one of those.
         raise UnknownCommandError(f'unknown subcommand: "{name}"', command=_help(parent))
     return commands.get(name)
 

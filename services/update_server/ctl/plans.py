@@ -1,4 +1,8 @@
-"""The flags that describe a rollout's plan."""
+"""The flags that describe a rollout's plan.
+
+A plan has *stages*, which each reach a larger percentage of the group, or a *ramp*, whose
+percentage grows with each *frame* of time. Its *canaries* are named machines that update first.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +68,7 @@ def from_flags(
 ) -> dict[str, Any] | None:
     """Return the group's plan with the flags' changes, or None if none of the flags is set.
 
-    With `inherited`, a group without a plan has that of its last forward rollout.
+    With `inherited`, a group without a plan has that of its last rollout that was no downgrade.
     """
     if not call.given(FLAGS):
         return None
@@ -93,13 +97,16 @@ def _plan_to_change(call: Call, *, inherited: bool) -> Record | None:
     group = call.client.get(call.in_group())
     stored = _stored(group, inherited=inherited) if group else None
     if group and stored and not group["policy"]["plan"] and call["duration"] is not None:
-        return {**stored, "canaries": []}  # A ramp replaces the last rollout's stages.
+        # A ramp can have no canaries. Inherited ones are dropped with their stages. Those of the
+        # group's own plan stay, and `_place_canaries` refuses them.
+        return {**stored, "canaries": []}
     return stored
 
 
 def _stored(group: Record, *, inherited: bool) -> Record | None:
     plan: Record | None = group["policy"]["plan"]
     if plan is None and inherited and group["rollout"]:
+        # An older server does not send `last_plan`.
         return {**group.get("last_plan", group["rollout"]["plan"]), "downgrade": False}
     return plan
 
@@ -132,7 +139,7 @@ def _place_canaries(call: Call, plan: dict[str, Any], stage_settings: _Stage) ->
     if given is None:
         return
     if not stages and plan["canaries"]:
-        stages = [stage_settings | {"percent": 100}]
+        stages = [stage_settings | {"percent": 100}]  # All other machines follow at once.
     if not plan["canaries"]:
         plan["stages"] = [stage for stage in stages if stage["percent"]]
     elif stages[0]["percent"]:

@@ -44,6 +44,7 @@ _COLUMNS: Columns = {
     "State": "state",
     "Percent": "percent",
     "Succeeded": "succeeded",
+    # A rollout's `failed` includes the machines that have only stopped reporting (`silent`).
     "Had failures": lambda row: row["failed"] - row["silent"],
     "Created": when("created_at"),
     "By": "created_by",
