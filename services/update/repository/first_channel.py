@@ -39,6 +39,7 @@ class FirstChannel:
 def is_at_stake(chosen: str, running: Version, roles: Collection[str]) -> bool:
     """Return whether a channel has an update that a more stable channel might not want."""
     stabler = BRANCHES[BRANCHES.index(chosen) + 1 :]
+    # A version's second number is 0, 1 or 2, for the channel that the release was built for.
     releases = (re.fullmatch(rf"{chosen}-(\d+\.[0-2]\.\d+)\.json", role) for role in roles)
     has_update = any(parse_version(match[1]) > running for match in releases if match)
     return has_update and any(f"{name}.json" in roles for name in stabler)
