@@ -119,7 +119,7 @@ class Stage:
         members = layers.changes(self.tree, tree)
         if not members:
             return False
-        for name, node in members.items():
+        for name, node in members.items():  # A layer also has the unchanged parent directories.
             if layers.signature(self.tree.get(name)) != layers.signature(node):
                 self.written_by[name] = where
         self._layers.append(layers.write(members, path))

@@ -26,6 +26,7 @@ class Workspace:
         root.mkdir(parents=True)
         self.root = root
         self._tree = layers.empty()
+        # Each path's `_stamp` after the last `write`, by which `read` finds the changed files.
         self._stamps: dict[str, tuple[int, ...]] = {}
 
     def write(self, tree: Mapping[str, Node]) -> None:
@@ -99,6 +100,11 @@ class Workspace:
                 yield from self._walk(path)
 
     def _node(self, path: str, status: os.stat_result, user: tuple[int, int]) -> Node:
+        """Return the node of a new or changed path.
+
+        The disk has neither its owner nor its extended attributes. It keeps its earlier owner if it
+        is of the same kind as before, and its attributes if its content is the same.
+        """
         kind = _KINDS[stat.S_IFMT(status.st_mode)]
         old = self._tree.get(path)
         uid, gid = (old.uid, old.gid) if old and old.kind is kind else user
@@ -118,6 +124,7 @@ def _sha256(node: Node) -> str | None:
 
 
 def _file_of(node: Node) -> tuple[object, ...]:
+    """Return a key that is equal for the nodes that can be hard links to one file."""
     return node.target, *layers.signature(node)
 
 

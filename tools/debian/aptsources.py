@@ -157,6 +157,7 @@ def proxies(etc_apt: Path) -> "dict[str, str]":
                     direct.append(host)
     if "http_proxy" in by_variable:
         by_variable.setdefault("https_proxy", by_variable["http_proxy"])
+    # A value that is no URL, such as DIRECT, means that the scheme has no proxy.
     by_variable = {name: url for name, url in by_variable.items() if "://" in url}
     if direct:
         by_variable["no_proxy"] = ",".join(dict.fromkeys(direct))

@@ -77,6 +77,7 @@ def _write(contents: dict[Path, bytes | None]) -> None:
             files.write(path, content)
         elif path.exists():
             path.unlink()
-            with suppress(OSError):  # The directory has other files.
+            # Remove the directories that are empty now, such as forky/arm64 and forky.
+            with suppress(OSError):
                 path.parent.rmdir()
                 path.parent.parent.rmdir()

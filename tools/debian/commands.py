@@ -146,6 +146,7 @@ def lock(
         now=now,
         architecture=architecture,
     )
+    # An invalid lock is an error only if its versions are to be kept. Otherwise it is replaced.
     before = locks.load(path) if keep_versions and path.exists() else _load_if_valid(path)
     # The versions of another release of Debian cannot be kept.
     if keep_versions and before and before.is_of(wanted.suites[0].name):
@@ -253,8 +254,8 @@ def index_mirror(
     choice: mirrors.MirrorSelection, transport: Transport, suite: package_lists.Suite
 ) -> source_order.DebianMirror:
     """Return the first of the selected mirrors that has a suite. Raises MirrorError."""
-    # Without a `store`, Debian's public mirrors are not used, so the configured mirror is taken
-    # without a probe.
+    # `choice.store` is None if Debian's public mirrors must not be used. There is then no fallback,
+    # so the configured mirror is taken without a probe.
     if choice.debian and choice.store is None:
         return choice.debian
     errors = []

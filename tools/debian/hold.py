@@ -175,6 +175,8 @@ def indices_holding(
     for package, control in held.items():
         file = {"filename": package.pool, "size": str(package.size), "sha256": package.sha256}
         fields = {"package": package.name, **control, **file}
+        # As in Debian's indices, names are capitalized and each field is on one line. The code that
+        # scans an index without parsing it relies on that.
         lines = {key.title(): " ".join(text.split()) for key, text in fields.items()}
         blocks.append(deb822.dump(lines).strip())
     return [replace(first, packages="\n\n".join(blocks)), *others]

@@ -121,7 +121,10 @@ class Lock:
         return tuple(sorted({name for package in self.packages for name in package.sets}))
 
     def is_of(self, suite_name: str) -> bool:
-        """Return False if the lock was resolved without a suite, such as that of another Debian."""
+        """Return whether the lock was resolved with a suite, and so is of that release of Debian.
+
+        A lock that lists no suites fits any release.
+        """
         return not self.suites or any(suite.name == suite_name for suite in self.suites)
 
     def subset(self, set_name: str) -> tuple[LockedPackage, ...]:

@@ -16,6 +16,7 @@
                                 name matches any text
     [sets.NAME.ARCH.packages]   what the set has only on that architecture; likewise `omit`
     [[drop]]                    paths, reason: patterns of files to omit from the image
+    [[conflict]]                read only by `tools.image.rootfs.config`
 
 A reason may be empty if it is obvious. A base set cannot itself extend another set.
 """

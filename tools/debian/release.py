@@ -29,7 +29,14 @@ class IndexFile:
 
 @dataclass(frozen=True, slots=True)
 class SuiteRelease:
-    """The fields of a verified Release file. `valid_until` is None if it never expires."""
+    """The fields of a verified Release file.
+
+    Attributes:
+        valid_until: None if the file never expires.
+        by_hash: whether the archive also offers its indices under their hashes.
+        splits_arch_all: whether architecture-independent packages may be listed only in an index of
+            their own, `binary-all`.
+    """
 
     suite: str
     codename: str

@@ -5,7 +5,7 @@ They come from three places. The first has the highest precedence:
 1. The environment.
 2. The user's `config.toml`, which can name only mirrors.
 3. The store's `mirror.json`, in which ./pants records its environment for the build steps. A step
-   starts with an empty one.
+   starts with an empty environment.
 
 Whatever its origin, a setting has the name of its environment variable, such as `STRAKE_MIRROR`.
 """
@@ -54,7 +54,8 @@ def snapshot_archive(store: Path, env: Mapping[str, str]) -> str:
     """
     value = env.get(SNAPSHOT) or os.environ.get(SNAPSHOT)
     is_build_step = "HOME" not in env
-    # Elsewhere, the record may be that of a test's nested build.
+    # Only a build step takes this setting from mirror.json. For any other process, the file may
+    # have been written by a build that a test has started.
     if not value and is_build_step:
         value = _recorded(store / RECORD).get(SNAPSHOT)
     if not value:

@@ -26,6 +26,7 @@ FASTER_HINT = (
 )
 
 _announced = threading.Lock()
+"""A flag that only one thread can set: the lock is taken once, and never released."""
 
 
 def announce() -> None:
@@ -43,6 +44,7 @@ def listing_url(base: str, package: LockedPackage) -> str:
     """Return the URL that lists the files of a package's version."""
     version = quote(package.version)
     if package.arch == "source":
+        # The entry is one file of a source package, in a directory that has the source's name.
         source = package.pool.split("/")[-2]
         return f"{base}/mr/package/{quote(source)}/{version}/srcfiles?fileinfo=1"
     return f"{base}/mr/binary/{quote(package.name)}/{version}/binfiles?fileinfo=1"

@@ -10,7 +10,7 @@ A package comes from the first of these sources that delivers it:
 Some settings mean that the host is offline, and cut that list short:
 
 - With only a content-addressed mirror, no other source is tried.
-- With `STRAKE_DEBIAN_SNAPSHOT=off` and any mirror, only the user's mirrors are tried.
+- With `STRAKE_DEBIAN_SNAPSHOT=off`, a user who has set any mirror gets only the mirrors so set.
 - With a Debian mirror that is a directory, 2 and 3 are left out. The snapshot archive is tried only
   if the user has set `STRAKE_DEBIAN_SNAPSHOT` to its URL.
 

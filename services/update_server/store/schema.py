@@ -297,7 +297,7 @@ tokens = sa.Table(
     *_required(sa.JSON, "roles"),
     *_required(sa.Double, "created_at"),
     *_optional(sa.Double, "expires_at", "last_used_at"),
-    # For a session, the token with which its user logged in.
+    # For a session, the token with which its user logged in, if any.
     *_optional(sa.Text, "parent_id"),
     sa.ForeignKeyConstraint(["parent_id"], ["tokens.id"], ondelete="CASCADE"),
     sa.UniqueConstraint("digest"),
