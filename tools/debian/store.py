@@ -116,6 +116,7 @@ def exclusive(path: Path) -> Iterator[None]:
 
 
 def _close(file: BufferedRandom, path: Path) -> None:
+    """Close a temporary file. Delete it if it is empty and `path` still refers to it."""
     try:
         info = os.fstat(file.fileno())
         if info.st_size == 0 and os.path.samestat(info, path.stat()):

@@ -60,6 +60,8 @@ def fetch_index(
             for stanza in deb822.stanzas(index.read_text("utf-8", "replace"))
             if stanza.get("architecture") in (architecture, "all")
         ]
+    # The archive is presented as a suite with the single component `main`. It takes the date of the
+    # catalogue's first suite, so it has no effect on a lock's epoch, which is the newest date.
     locked = LockedSuite(name, hashlib.sha256(signed).hexdigest(), catalogue.indices[0].locked.date)
     release_text = f"Suite: {name}\nCodename: {name}\nComponents: main\n"
     return SuiteIndex(
@@ -83,6 +85,8 @@ def _complaints(stderr: bytes) -> str:
 
 def sha256_of(catalogue: Catalogue, url: str, fields: Mapping[str, str]) -> str:
     """Return the hash of a package, which is downloaded if its index has only SHA-512.
+
+    `fields` is the package's stanza in that index.
 
     Raises:
         DebianError: the download failed, or is not the file that was signed.
@@ -115,6 +119,7 @@ def _programs(root: Path, catalogue: Catalogue) -> dict[str, object]:
 
 
 def _network(store: Path) -> dict[str, str]:
+    """Return the environment variables that give apt the proxies and the CA certificates."""
     network = settings.network(store, os.environ)
     default = ssl.get_default_verify_paths()
     variables = {f"{scheme}_proxy": url for scheme, url in (network.proxies or {}).items()}

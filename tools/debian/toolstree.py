@@ -142,9 +142,9 @@ def _unpack_all(
             _check(package, debs[package.name])
             unpacker.add(Deb(debs[package.name]), package.name)
 
-    ordered = sorted(packages, key=lambda package: -package.size)
+    largest_first = sorted(packages, key=lambda package: -package.size)
     with ThreadPoolExecutor(WORKERS, "unpack") as pool:
-        jobs = [pool.submit(unpack_one, package) for package in ordered]
+        jobs = [pool.submit(unpack_one, package) for package in largest_first]
         try:
             for done, job in enumerate(as_completed(jobs), 1):
                 job.result()
@@ -185,6 +185,7 @@ def _finish(unpacker: Unpacker) -> None:
 
 
 def _seal(tree: Path) -> None:
+    """Make all directories read-only, and give them the fixed mtime."""
     for folder, _, _ in os.walk(tree, topdown=False):
         os.utime(folder, (MTIME, MTIME))
         os.chmod(folder, 0o555)

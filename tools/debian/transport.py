@@ -142,6 +142,7 @@ class Transport:
                     raise MissingError(f"{shown}: not found ({status})", MIRROR_HINT)
                 refusal = f"{shown}: the mirror returned HTTP {status}"
                 if status in BUSY_STATUSES or status == _BANDWIDTH_LIMIT_EXCEEDED:
+                    # The StatusError is created only to parse the Retry-After header.
                     pause = StatusError(response, has_login=False, sent_login=False).retry_after_s
                     raise MirrorBusyError(refusal, MIRROR_HINT, pause)
                 # Status 416 is no error here: `open` takes it for a download that is complete.

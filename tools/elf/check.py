@@ -145,14 +145,13 @@ class _ElfIndex:
         search path for its dependencies if every program that uses it has already loaded them.
         """
         soname = self.infos[path].soname
-        loaders = [
-            loader
-            for loader, info in self.infos.items()
-            if soname and soname in info.needed and self.resolve_library(loader, soname) == path
+        users = [
+            user
+            for user, info in self.infos.items()
+            if soname and soname in info.needed and self.resolve_library(user, soname) == path
         ]
-        return bool(loaders) and all(
-            name in self.infos[loader].needed and self.resolve_library(loader, name)
-            for loader in loaders
+        return bool(users) and all(
+            name in self.infos[user].needed and self.resolve_library(user, name) for user in users
         )
 
     def package(self, path: str) -> str:

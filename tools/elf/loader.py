@@ -58,6 +58,10 @@ def _candidates(path: str, info: ElfInfo, name: str) -> Iterator[str]:
 
 
 def _expand(text: str, path: str, multiarch: Sequence[str]) -> str:
+    """Expand `$ORIGIN` and `$LIB` in an entry of the RUNPATH or RPATH of the file at `path`.
+
+    `$ORIGIN` is the file's directory, and `$LIB` is a directory such as `lib/x86_64-linux-gnu`.
+    """
     library = multiarch[0].lstrip("/") if multiarch else "lib"
     for name, value in (("ORIGIN", posixpath.dirname(path)), ("LIB", library)):
         text = text.replace("${" + name + "}", value).replace("$" + name, value)

@@ -15,7 +15,10 @@ from tools.formats.job import Job
 from tools.image.boot import key_lists
 
 _EC2_DICTIONARY = 0x6BB7D9F7
-"""The Adler-32 of the zlib dictionary that version 0 of EC2's format names. It is never used."""
+"""The Adler-32 of the zlib dictionary that version 0 of EC2's format names.
+
+It only goes into the zlib header. The data is compressed without references to the dictionary.
+"""
 _EC2_VERSION = 0
 _ZLIB_HEADER = 0x78F9
 """Deflate with the best compression. The checksum of a preset dictionary follows."""
@@ -24,7 +27,7 @@ _CASTAGNOLI = 0x82F63B78
 
 
 def write(job: Job) -> None:
-    """Write each form."""
+    """Take the certificate and the key lists from the UKI, and write a file for each form."""
     with (job.image / "strake.efi").open("rb") as uki:
         files = boot_files.of(uki)
     if files is None:
@@ -64,7 +67,8 @@ def ec2_variables(certificate: bytes) -> bytes:
     """Return the `--uefi-data` of an AMI that trusts only this certificate.
 
     It is the base64 of a magic string, a checksum, a version and a zlib stream. The stream holds
-    the number of UEFI variables, and then each variable.
+    the number of UEFI variables (PK, KEK and db), and then each variable: its name, value, vendor
+    GUID, attributes, timestamp and digest. The name, value and digest each follow their length.
     """
     value = key_lists.own_list(certificate)
     empty_digest = bytes(32)

@@ -33,6 +33,7 @@ They keep STATE in memory, so that no disk is modified, and log in automatically
 """
 _LIVE_UKI = "EFI/Linux/live.efi"
 _LIVE_SLOT = f"{_LIVE_UKI}.extra.d/root.raw"
+"""systemd-stub adds this file to the UKI's initrd, as /.extra/sysext/root.raw."""
 _INSTALL_SETTINGS = "install.tar"
 """The empty file into which `./strake installer` writes. See `services.installer.settings`."""
 _INSTALL_SETTINGS_BYTES = 1 << 20
@@ -91,7 +92,7 @@ def write_iso(job: Job) -> None:
         f"EFI/Linux/{job.brand.id}_{job.version}.efi": job.step.inputs["uki"] / "strake.efi",
         boot_files.CERTIFICATE: esp_files[boot_files.CERTIFICATE],
     }
-    if grub:
+    if grub:  # eltorito.img boots the ISO, and bios.img is the loader that coreos-install installs.
         iso_files |= {f"loader/{name}": grub / name for name in ("bios.img", "eltorito.img")}
     for path, source in iso_files.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,7 @@
 """Build step that creates an initrd for booting the root slot from memory.
 
 Inputs: `tree` (root.tar), `slot` (root.slot, slot.json), `templates` (init). With the
-parameter `flavor`, the input `kernel` has an initrd with drivers, which this one follows.
+parameter `flavor`, the input `kernel` has an initrd with drivers, and the output begins with that.
 
 Output: root.cpio.zst, which contains the root slot, a few programs from the image, and `init`.
 `init` opens the slot with dm-verity and its root hash, as the kernel does when it boots from disk.

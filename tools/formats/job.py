@@ -69,6 +69,8 @@ class Job:
         """Return the name under which an output file is published."""
         pattern = self.spec.files[output or self.spec.main]
         variant = flavor.variant(self.step)
+        # On x86-64, the flavor is a suffix of the version. For another architecture, `file_name`
+        # adds that architecture instead, at the end of the name's stem.
         version = self.flavored_version if variant.is_x86 else str(self.version)
         return variant.file_name(
             self.names.render(pattern, self.spec.name, version=version), version

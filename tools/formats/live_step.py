@@ -32,6 +32,7 @@ def build(step: guest.Step) -> None:
     kernel = step.build / "kernel"
     unsigned = step.build / "plain.efi"
     kernel.write_bytes(sections[".linux"])
+    # `ukify` uses the file `initrd` beside the kernel. It begins with the release's initrd, if any.
     kernel.with_name("initrd").write_bytes(sections.get(".initrd", b"") + initrd_step.pack(step))
     stub = step.build / "stub.efi"
     stub.write_bytes(loaders.stub(step.debs, flavor.architecture(step)))

@@ -5,6 +5,9 @@
                   padding. Incompressible clusters are stored raw and cluster-aligned.
     tables        L2 tables, L1 table, refcount blocks, refcount table
 
+The L1 table points to the L2 tables, whose entries locate the disk's clusters in the file. The
+refcount table points to the refcount blocks, which count the uses of each cluster of the file.
+
 Clusters are 64 KiB. They are compressed with deflate, which every QEMU version can read.
 """
 
@@ -28,6 +31,7 @@ _COPIED = 1 << 63
 """The flag of a table entry whose cluster has a refcount of exactly 1."""
 _COMPRESSED = 1 << 62
 _SECTOR_SHIFT = 62 - (CLUSTER_BITS - 8)
+"""The bit at which the sector count begins in the L2 entry of a compressed cluster."""
 _LEVEL = 6
 _RAW_DEFLATE_4K_WINDOW = -12
 _HEADER = struct.Struct(">4sIQIIQIIQQIIQQQQII")

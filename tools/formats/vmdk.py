@@ -7,6 +7,10 @@ The file is a stream of 512-byte sectors:
     tables        one grain table per 32 MiB, after the last grain that it covers
     directory     grain directory, footer (the header with the directory's offset), end marker
 
+A *grain* is a block of the disk, and its marker gives its sector on the disk and its compressed
+size. A grain table gives the sector of each grain in the file, or 0 for a grain of zeros. The
+directory does the same for the tables. The constants that end in `_AT` are sector numbers.
+
 The caller supplies the content ID, which is the only identifier in the file.
 """
 

@@ -27,6 +27,7 @@ _CD_MODULES = ("iso9660", "search_fs_file")
 def build(step: guest.Step) -> None:
     """Write the output files."""
     scripts = step.inputs["grub"]
+    # The script finds the kernel and the initrd of a UKI through the map at these sectors.
     script = (scripts / "disk.cfg").read_text().replace("@map@", bios.MAP_SECTORS)
     core = _core(script, "i386-pc", step.build)
     (step.out / "bios.img").write_bytes(bios.loader_image((_GRUB / "boot.img").read_bytes(), core))
@@ -36,7 +37,7 @@ def build(step: guest.Step) -> None:
 
 
 def _core(script: str, image_format: str, scratch: Path, *modules: str) -> bytes:
-    """Return a GRUB that has its modules and its script inside."""
+    """Return a GRUB core image with `_MODULES`, these `modules`, and `script` as its grub.cfg."""
     memdisk = scratch / "memdisk.tar"
     core = scratch / "core.img"
     with tarfile.open(memdisk, "w", format=tarfile.USTAR_FORMAT) as archive:

@@ -30,6 +30,7 @@ PAYLOAD = "usr/lib/strake/console-python"
 """The backends and their imports. They are apart from the image's, so that they replace none."""
 
 _BRIDGE = "usr/lib/python3/dist-packages"
+"""The directory with the Python modules of cockpit-bridge."""
 _PAGE = re.compile(rf"{PACKAGES}/(?!static/)[^/]+/[^/]+\.html")
 _STYLESHEET = b'<link rel="stylesheet" href="../../static/branding.css" />\n'
 _PAGE_STYLES = re.compile(rf"{PACKAGES}/[^/]+/[^/]+\.css\.gz")
@@ -83,7 +84,7 @@ def _below(directory: str, source: Path) -> Iterator[Node]:
 def branded(tree: Mapping[str, Node], brand: Brand, template: str) -> Iterator[Node]:
     """Yield the brand's logo and style sheet, pages that load it, and units with the brand's URL.
 
-    Cockpit looks for them in a directory that is named after the ID in os-release.
+    Cockpit looks for the first two in a directory that is named after the ID in os-release.
     """
     directory = f"{PACKAGES}/branding/{brand.id}"
     yield file(f"{directory}/logo.svg", brand.logo.read_bytes(), "brand")

@@ -25,6 +25,7 @@ from tools.image import flavor, slot_step, uki_step
 from tools.sandbox import guest
 
 _CODE = Path(__file__).parent
+"""The image builder's own code, which affects the UKI as its inputs do."""
 
 
 def build(step: guest.Step) -> None:

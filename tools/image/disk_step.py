@@ -147,6 +147,7 @@ def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
         "startup.nsh": script,
     }
     if "bios" in step.inputs:
+        # GRUB records its boot attempts in this file, because it cannot rename a UKI to count them.
         attempts = step.build / "bios.env"
         attempts.write_bytes(bios.environment_block({}))
         files |= {"loader/bios.env": attempts, "loader/bios.img": step.inputs["bios"] / "bios.img"}

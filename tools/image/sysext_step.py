@@ -102,7 +102,10 @@ def build(step: guest.Step, customize: Customize | None = None) -> None:
 def compose(
     step: guest.Step, name: str, spool: Path, customize: Customize | None
 ) -> dict[str, Node]:
-    """Return the extension's file tree, after checking it against the OS image."""
+    """Return the extension's file tree, after checking it against the OS image.
+
+    `spool` is a scratch directory for the contents of the packages' files.
+    """
     rules = config.parse_package_rules(textfile.read(step.inputs["packages.toml"]), "packages.toml")
     versions = {package["name"]: package["version"] for package in step.packages}
     tree = merge.merge(debs.read_all(step.debs, versions, spool, step.jobs), {})
@@ -115,6 +118,7 @@ def compose(
     if notices:
         apply.overlay(tree, [licences.archive(f"extension-{name}", notices)])
     apply.overlay(tree, module_bundle.shipped(step.inputs, name))
+    # The extension's own directory, with its overlay and tree.toml, if it has one.
     source = (
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
     )
@@ -167,7 +171,7 @@ def _check_hides_nothing(
 def check_overlay(overlay: Iterable[Node], name: str) -> None:
     """Raise ImageError if the overlay has a file that an extension cannot contain.
 
-    The image has only /usr, so a file elsewhere would be lost. /usr/local has the files of the
+    An extension has only /usr, so a file elsewhere would be lost. /usr/local has the files of the
     machine's owner. And systemd rejects an extension that has /usr/lib/os-release.
     """
     for path in (node.path for node in overlay if node.kind is not Kind.DIRECTORY):

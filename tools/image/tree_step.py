@@ -155,7 +155,7 @@ def _build(step: guest.Step, stale: list[str]) -> None:
     apply.overlay(tree, list(certificates.nodes(tree)))
     cache = linker_cache.nodes(tree | state, step.build / "libraries", architecture)
     apply.overlay(tree, list(cache))
-    if layer:
+    if layer:  # The Containerfile's removals also apply to the generated files.
         layer.finish(tree)
     _clear_setid_bits(tree, policy)
     apply.overlay(tree, list(etc_snapshot.nodes(tree, step.build / "etc.tar", step.epoch)))
@@ -202,6 +202,7 @@ def _check(
     guest.progress("check libraries, links and privileges")
     elf_report = tree_checks.report(tree, policy)
     if brand.id != DEFAULT_BRAND:
+        # Violations are accepted in the files of the added packages and of their scripts.
         origins = {*packages.packages, installed.SCRIPTS}
         elf_report = tree_checks.for_vendor(elf_report, tree, origins, packages.own_packages)
     (step.out / "elf.json").write_text(
@@ -249,6 +250,7 @@ def _add_brand(
     own = [overlay_rules.with_access(node, rules) for node in own]
     apply.overlay(tree, [node for node in own if not state_files.on_state(node.path)])
     apply.overlay(tree, list(overlay_rules.links(rules, tree)))
+    # Unlike `load_brand`, this also sets the brand's release line, such as `lts`.
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])

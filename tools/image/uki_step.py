@@ -68,7 +68,7 @@ def build(step: guest.Step, more_arguments: tuple[str, ...] = ()) -> None:
     files = loaders.collect(step.debs, architecture, brand, signing)
     stub = step.build / "plain.stub"
     stub.write_bytes(loaders.stub(step.debs, architecture))
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool:  # The boot files are packed while ukify extends the stub.
         packed_files = pool.submit(files.pack)
         if is_x86:
             stub = _stub_with_bios_section(stub, step.build)

@@ -28,7 +28,9 @@ MAP_SECTORS = f"{MAP_OFFSET // SECTOR}+{BLOCK_BYTES // SECTOR}"
 
 BOOT_CODE_BYTES = 440
 CORE_SECTOR = 64
+"""The sector at which the *core*, which is all of GRUB but its boot sector, begins on the disk."""
 END_SECTOR = 2048
+"""The first sector after the space for the core."""
 
 # Offsets in GRUB's boot.img, and in diskboot.img, the core's first sector. They are from
 # include/grub/i386/pc/boot.h.
@@ -55,6 +57,7 @@ def with_map(uki: bytes, command_line: str) -> bytes:
         raise ImageError(f"the section {SECTION} of the UKI does not cover the offset {MAP_OFFSET}")
     words = shlex.split(command_line)
     # GRUB splits a variable at its spaces, so the one argument that contains spaces is separate.
+    # That is `dm-mod.create`, with the device-mapper table of the root.
     (table,) = (word for word in words if " " in word)
     variables = {"arguments": " ".join(word for word in words if word != table), "table": table}
     for variable, name in (("kernel", ".linux"), ("initrd", ".initrd")):

@@ -45,6 +45,8 @@ def members(tree: Tree, names: Iterable[str]) -> list[Member]:
 
 
 class _Closure:
+    """A collector of programs and of all files that they need in order to start."""
+
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._files: dict[str, bytes] = {}
@@ -78,6 +80,7 @@ class _Closure:
             library = find_library(self._tree, self._info, real, info, name)
             if library is None:
                 raise ImageError(f"{real} needs {name}, which the image does not have")
+            # `library` is the real file. Adding it by its needed name also adds the link to it.
             self.add(posixpath.join(posixpath.dirname(library), name))
 
     def members(self) -> Iterator[Member]:

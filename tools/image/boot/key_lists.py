@@ -21,6 +21,7 @@ TIME = struct.pack("<HBB12x", 2000, 1, 1)
 """The date of all lists. Firmware that has keys takes only a list that is newer than its own, so
 nobody can use these published lists to replace a machine's keys."""
 VENDORS = {"PK": firmware.GLOBAL, "KEK": firmware.GLOBAL, "db": firmware.DATABASES}
+"""The UEFI variables that hold the lists, each with its vendor GUID."""
 
 _MICROSOFT = Path(__file__).with_name("microsoft")
 _MICROSOFT_OWNER = UUID("77fa9abd-0359-4d32-bd60-28f4e78f784b")

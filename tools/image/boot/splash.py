@@ -21,6 +21,8 @@ def checked(picture: bytes) -> bytes:
     """Return a BMP file. Raises ImageError if the stub would not show it."""
     fields = _HEADER.unpack_from(picture.ljust(_HEADER.size, b"\0"))
     magic, size, header_size, width, height, depth, compression = fields
+    # The DIB header must be at least a BITMAPINFOHEADER, which has 40 bytes. A negative height
+    # means that the rows are stored from the top down.
     if magic != b"BM" or size != len(picture) or header_size < 40:
         problem = "is not a BMP file"
     elif compression != _UNCOMPRESSED and not (compression == _BIT_FIELDS and depth in (16, 32)):

@@ -45,7 +45,7 @@ class Target:
             ],
             env=self._epoch_env,
         )
-        image_at_offset = f"{self.disk}@@{part.first * SECTOR}"
+        image_at_offset = f"{self.disk}@@{part.first * SECTOR}"  # the syntax of mtools
         env = {**_ENV, **self._epoch_env}
         parents = {str(folder) for path in files for folder in Path(path).parents} - {"."}
         directories = sorted({*parents, *folders})
@@ -59,6 +59,7 @@ class Target:
         """
         part = self.partition
         name = self.partition.label
+        # A partition on which the usual journal would take an eighth or more gets a small one.
         is_large = part.bytes > 8 * (_JOURNAL_MIB << 20)
         journal_mib = _JOURNAL_MIB if is_large else 4
         options = ",".join(

@@ -19,6 +19,7 @@ IMAGE_ORIGIN = "container-image:"
 IMAGES = "usr/lib/strake/images"
 LAYER_FACTS = "usr/lib/strake/containerfile.json"
 FACTS = "image.json"
+"""The metadata of a built container image. The tree gets a copy of it, which the SBOM reads."""
 
 _COMPARED_FIELDS = {"etc/passwd": (2, 3, 5, 6), "etc/group": (2, 3), "etc/shadow": (1,)}
 """The indices of the fields that a layer must not change.
@@ -26,6 +27,7 @@ _COMPARED_FIELDS = {"etc/passwd": (2, 3, 5, 6), "etc/group": (2, 3), "etc/shadow
 They are a user's UID, GID, home and shell, a group's GID and members, and a password.
 """
 _WITHOUT_LOCK_MARKS = str.maketrans("", "", "!*")
+"""Deletes the marks of a locked password, so that `!`, `*` and `!*` compare as equal."""
 
 
 class Layer:
@@ -60,6 +62,8 @@ class Layer:
 
     def finish(self, tree: dict[str, Node]) -> None:
         """Restore what the generated files have undone, such as `systemctl disable`.
+
+        What the layer removes is removed again, and its linker cache replaces the generated one.
 
         Raises:
             ImageError: the layer changes accounts other than through sysusers.d.

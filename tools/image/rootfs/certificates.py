@@ -1,7 +1,8 @@
 """The system CA store and /etc/ca-certificates.conf, which the package's postinst would create.
 
 That file is the *selection*: it lists the shipped certificates, with `!` before a distrusted one.
-The *bundle* is one file with all trusted certificates.
+The *bundle* is one file with all trusted certificates, and the *store* is the directory that has a
+symlink for each. An overlay's own certificates are files in the store or in `_ANCHORS`.
 """
 
 from __future__ import annotations
@@ -49,8 +50,8 @@ def nodes(tree: Mapping[str, Node]) -> Iterator[Node]:
     paths += [*_certificate_files(tree, _ANCHORS), *in_store]
     sources = [ca_store.parse(f"/{path}", content(tree, path)) for path in paths]
     yield file(_BUNDLE, ca_store.bundle(sources), ORIGIN)
-    taken = {path.rpartition("/")[2] for path in in_store}
-    for name, target in ca_store.links(sources, taken).items():
+    used_names = {path.rpartition("/")[2] for path in in_store}
+    for name, target in ca_store.links(sources, used_names).items():
         yield symlink(f"{_STORE}/{name}", target, ORIGIN)
 
 

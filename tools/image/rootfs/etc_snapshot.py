@@ -28,6 +28,7 @@ def nodes(tree: Mapping[str, Node], scratch: Path, epoch: int) -> Iterator[Node]
     tarball.write(files, scratch, epoch)
     archive = scratch.read_bytes()
     yield file(ARCHIVE, archive, _ORIGIN, 0o600)
+    # merge-etc compares `release` with that of its last merge, to see whether /etc has changed.
     variables = {
         "release": hashlib.sha256(archive).hexdigest(),
         "system_users": _system_accounts(content(tree, "etc/passwd")),

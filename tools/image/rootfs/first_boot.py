@@ -49,6 +49,7 @@ def units(rule: FirstBoot, *, at_every_boot: bool = False) -> Iterator[Node]:
     followers = rule.before or ("basic.target",)
     lines.append(f"Before={' '.join(followers)}")
     if not at_every_boot:
+        # `!` negates a condition. With `|`, one condition that holds is enough to start the unit.
         lines += [f"ConditionPathExistsGlob=|!{pattern}" for pattern in rule.files]
     lines += ["", "[Service]", "Type=oneshot", "RemainAfterExit=yes"]
     lines.append(f"ExecStart=/bin/sh -ec {_quoted(rule.command)}")

@@ -1,5 +1,9 @@
 """The compiled methods of dataclasses, for `services.lib.runtime.launcher`.
 
+`dataclass` compiles methods such as `__init__` whenever a class is defined, which slows down every
+start. `generated_probe` imports the services in another process and reports the source of those
+methods. This module compiles each source into a file, which the launcher then loads instead.
+
 Like `bytecode`, this module must run on the same Python version as the image.
 """
 

@@ -13,6 +13,7 @@ def _main() -> None:
     found: set[str] = set()
 
     def record(event: str, arguments: tuple[object, ...]) -> None:
+        # Python raises the audit event `compile` for each source that it compiles, also in `exec`.
         if event == "compile" and isinstance(source := arguments[0], bytes):
             caller = sys._getframe(1).f_globals.get("__name__")
             if caller == "dataclasses":

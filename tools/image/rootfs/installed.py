@@ -200,13 +200,13 @@ def accounts(report: Report, ids: InstallLock, known: Accounts) -> Node:
     Raises:
         ImageError: an account has no locked ID, or the tree gives it another one.
     """
-    names = [("user", user.name, ids.users) for user, _ in report.users]
-    names += [("group", name, ids.groups) for name in report.groups]
+    created = [("user", user.name, ids.users) for user, _ in report.users]
+    created += [("group", name, ids.groups) for name in report.groups]
     defined = {
         "user": {name: user.uid for name, user in known.users.items()},
         "group": known.groups,
     }
-    for kind, name, locked in names:
+    for kind, name, locked in created:
         if name not in locked:
             raise ImageError(
                 f"a package creates the {kind} {name}, which has no ID in {install_lock.FILE}",
@@ -253,6 +253,7 @@ def require_allowed(layer: Installed, ids: InstallLock) -> None:
 
 
 def _is_privileged(node: Node) -> bool:
+    # The only extended attribute that a layer records is the one for file capabilities.
     is_setid = node.mode & (stat.S_ISUID | stat.S_ISGID)
     return node.kind is Kind.FILE and bool(is_setid or node.xattrs)
 

@@ -3,7 +3,8 @@
 These places are on the STATE partition, which is empty at the first boot and which no update
 changes. So their contents go into /usr/share/factory.
 
-- What is in /opt, /srv, /usr/local and /var/www follows the release. See `services.package_files`.
+- What is in /opt, /srv, /usr/local and /var/www *follows* the release: each boot mounts the
+  image's files there, one *top* such as /opt/acme at a time. See `services.package_files`.
 - tmpfiles.d(5) creates the rest at each boot if it is missing, and also a directory in those four
   places that has no file of the image. A copy that the machine has not changed is renewed.
 """
@@ -20,6 +21,11 @@ from tools.image.tree.nodes import Kind, Node, content, directory, file, parents
 
 FACTORY = "usr/share/factory"
 FOLLOWING = "usr/lib/strake/package-files.json"
+"""The list for `services.package_files`.
+
+It has the tops under `following`. Under `entries`, it has the type, content, owner and mode of each
+path that a machine keeps up to date, in the tops and elsewhere.
+"""
 TMPFILES = "usr/lib/tmpfiles.d/zz-packages.conf"
 
 _LINKED = {"home": "var/home", "opt": "var/opt", "srv": "var/srv", "usr/local": "var/local"}
@@ -39,8 +45,9 @@ def on_state(path: str) -> str:
 def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") -> Iterator[Node]:
     """Yield the files for /usr/share/factory, and the two lists that put them on STATE.
 
-    A path gets no line if another tmpfiles.d file of `tree` already creates it. `scripts` is the
-    origin of the files that the packages' scripts have made.
+    The lists are `FOLLOWING` and `TMPFILES`. A path gets no line in the latter if another
+    tmpfiles.d file of `tree` already creates it. `scripts` is the origin of the files that the
+    packages' scripts have made.
     """
     declared = _declared(tree)
     lines = []
@@ -64,7 +71,8 @@ def nodes(state: Iterable[Node], tree: Mapping[str, Node], scripts: str = "") ->
         if path == "var" or path in declared:
             continue
         lines.append(_tmpfiles_line(path, node))
-        # What a script has made may be part of a database, whose files must not change singly.
+        # A file that a script has made gets no entry, so it is never renewed. It may be part of a
+        # database, whose files must not change singly.
         if node.kind is Kind.DIRECTORY or node.origin != scripts:
             entries[f"/{path}"] = _entry(node)
         if _has_content(node):

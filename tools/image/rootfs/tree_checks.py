@@ -63,6 +63,7 @@ def for_vendor(
     kept: list[Violation] = []
     for violation in elf_report.violations:
         library = _needed_library(violation)
+        # The cache stores the path of each library as a NUL-terminated string.
         if library and (library in on_state or f"/{library}\0".encode() in cache):
             continue
         if library and violation.package in own:

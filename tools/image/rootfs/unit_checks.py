@@ -18,6 +18,7 @@ CHECKED_ORIGINS = ("overlay", "brand")
 """The origins of the files to check. Files from packages are not checked."""
 
 _PROGRAM_PREFIXES = "-@:+!|"
+"""The characters that may precede the program in an Exec setting (systemd.service(5))."""
 _IMAGE_DIRECTORIES = ("/usr/", "/bin/", "/sbin/", "/lib/")
 _USR_LOCAL = "/usr/local/"
 """This directory is on the STATE partition, so its content is unknown at build time."""
@@ -83,6 +84,7 @@ def _has_command(tree: Mapping[str, Node], scope: Scope, name: str) -> bool:
 
 def _may_exist(tree: Mapping[str, Node], program: str) -> bool:
     """Return False only if it is certain at build time that a program is missing."""
+    # Specifiers, variables and quotes are not interpreted here.
     if not program or any(mark in program for mark in "%$\"'"):
         return True
     if "/" not in program:

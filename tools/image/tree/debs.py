@@ -18,6 +18,7 @@ from tools.image.tree.nodes import Blob, Kind, Node
 
 _XATTR = "SCHILY.xattr."
 _RELATION = re.compile(r"([a-z0-9][a-z0-9.+-]*)(?::\w+)?(?:\s*\(\s*(<<|<=|=|>=|>>)\s*(\S+?)\s*\))?")
+"""A relation such as `libfoo:any (<< 1.2)`. The groups are the name, operator and version."""
 
 
 def read_all(

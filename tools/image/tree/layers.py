@@ -62,6 +62,7 @@ def read(layer: Blob, origin: str = "") -> Iterator[Node]:
 
 
 def _node(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, origin: str) -> Node:
+    """Return the node of a member of the archive at `path`, without its SELinux label."""
     xattrs = sorted(
         (name.removeprefix(_XATTR), value.encode("utf-8", "surrogateescape"))
         for name, value in member.pax_headers.items()
@@ -80,9 +81,9 @@ def _node(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, origin:
         return replace(node, kind=Kind.SYMLINK, mode=0o777, target=member.linkname)
     if member.islnk():
         return replace(node, kind=Kind.HARDLINK, target=normalized(member.linkname))
-    if (stream := archive.extractfile(member)) is None:
+    if (stream := archive.extractfile(member)) is None:  # It is a directory.
         return node
-    if member.issparse():
+    if member.issparse():  # Its content is not one range of the archive, so it is kept in memory.
         return replace(node, kind=Kind.FILE, blob=Blob.of(stream.read()))
     digest = hashlib.sha256()
     while chunk := stream.read(1 << 20):
@@ -136,6 +137,7 @@ def _linked(tree: Tree, link: Node) -> Node:
     if original is None or original.kind is Kind.DIRECTORY:
         raise ImageError(f"/{link.path} is a hard link to /{link.target}, which is not a file")
     if original.blob is not None:
+        # This `target` is not a path. The location of the content serves to identify the file.
         original = replace(original, target=f"{original.blob.path}:{original.blob.offset}")
         tree[original.path] = original
     return replace(original, path=link.path)
@@ -175,6 +177,7 @@ def changes(old: Mapping[str, Node], new: Mapping[str, Node]) -> Tree:
     }
     for path in old.keys() - new.keys():
         folder, name = posixpath.split(path)
+        # If the parent is gone or is no longer a directory, that change already removes the path.
         if folder in new and new[folder].kind is Kind.DIRECTORY:
             whiteout = posixpath.join(folder, WHITEOUT + name)
             members[whiteout] = file(whiteout, b"", origin="", mode=0)

@@ -119,6 +119,7 @@ def read_archive(path: Path, scratch: Path) -> Image:
         ImageError: the file is not such an archive, or is damaged.
     """
     try:
+        # The archive is read like a layer. Its hash would only appear in an error message.
         members = layers.read(Blob(path.stat().st_size, "", path=path))
         blobs = {node.path: node.blob for node in members if node.blob}
 

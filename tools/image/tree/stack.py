@@ -25,8 +25,8 @@ def load_base(directory: Path) -> Archive:
 def write(tree: Mapping[str, Node], base: Archive, directory: Path, epoch: int) -> None:
     """Write the files of the layer that turns `base` into `tree`."""
     nodes = tarball.ordered(tree)
-    unchanged = base.tree()
-    changed = [node for node in nodes if unchanged.get(node.path) != node]
+    base_nodes = base.tree()
+    changed = [node for node in nodes if base_nodes.get(node.path) != node]
     layer = tarball.write_in_order(changed, directory / "layer.tar", epoch)
     (directory / "layer.json").write_text(tarball.dump_index(layer))
     (directory / "tree.json").write_text(tarball.manifest(nodes))
