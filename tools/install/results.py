@@ -45,6 +45,7 @@ def find_or_make(store: Path, digest: str, make: Callable[[Path, Path], None]) -
                 out.replace(result)
         finally:
             files.remove_tree(work)
+    # Only the most recently used results are kept. A name with a leading dot is work in progress.
     result.touch()
     newest_first = sorted(cache.glob("[!.]*"), key=lambda path: -path.stat().st_mtime)
     for old in newest_first[_KEPT:]:

@@ -159,6 +159,7 @@ class ScratchRoot:
         (self._exchange / "debs").mkdir()
         for name, path in debs.items():
             link_or_copy(path, self._exchange / f"debs/{name}.deb")
+        # The lines of each file in /.install. The mock of setcap appends to `capabilities`.
         lists = {
             "order": [" ".join(f"/{_EXCHANGE}/debs/{x}.deb" for x in batch) for batch in batches],
             "answers": answers,
@@ -213,6 +214,7 @@ class ScratchRoot:
                 yield clean_path(path.lstrip("/") or ".", package), package
 
     def _config(self, emulator: Emulator | None) -> dict[str, object]:
+        """Return the settings for `tools.containerfile.launcher`, which sets up the sandbox."""
         config: dict[str, object] = {
             "argv": ["/usr/bin/fakeroot-sysv", f"/{_EXCHANGE}/install"],
             "root": str(self._root),

@@ -125,6 +125,7 @@ def _key(spec: StepSpec, packages: _Packages) -> str:
     facts = (
         file_names_by_set,
         sorted(packages.own),
+        # The lock's list of privileged files has no effect on the installation.
         install_lock.dump(replace(ids, privileged=())),
         bool(spec.params.get("vary")),
         spec.epoch,
@@ -255,6 +256,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
     """
     source = spec.inputs["base-config"]
     changes = config.parse(textfile.read(source / "tree.toml"), "tree.toml", config.codename(tree))
+    # Hard links become copies, as in the scratch root, so that they do not count as changes later.
     for path, node in list(tree.items()):
         if node.kind is Kind.HARDLINK:
             tree[path] = replace(tree[node.target], path=path)
@@ -278,7 +280,7 @@ def _configure_base(tree: dict[str, Node], spec: StepSpec) -> str:
             0o755,
         ),
     ]
-    for path in ("var/run", "var/lock"):
+    for path in ("var/run", "var/lock"):  # The links in `_LINKS` take their place.
         tree.pop(path, None)
     apply.overlay(tree, nodes)
     accounts = sysusers.Accounts()

@@ -17,6 +17,7 @@ from tools.kernel.errors import KconfigError
 from tools.kernel.expr import Expr
 
 _TYPES = ("bool", "tristate", "int", "hex", "string", "prompt")
+"""The keywords that a prompt can follow, as in `bool "Text" if CONDITION`."""
 _PROMPT = re.compile(r"(?:\"(?:[^\"\\]|\\.)*\"|'(?:[^'\\]|\\.)*')(?:\s+if\s+(?P<cond>.*))?")
 _OPENERS = ("menu", "choice", "if")
 _IGNORED = ("mainmenu", "comment")
@@ -89,6 +90,7 @@ class _Reader:
         self.definitions: dict[str, list[Definition]] = {}
         self.selects: dict[str, list[Select]] = {}
         self._scopes: list[_Scope] = []
+        # The block to which attributes such as `depends on` apply.
         self._current: Definition | _Scope | None = None
         self._choices = 0
 

@@ -38,6 +38,7 @@ def render(requested: Mapping[str, Setting]) -> str:
 def _check(setting: Setting, earlier: Setting | None, current: Setting | None) -> None:
     """Check a setting against those of its symbol in `earlier` layers and the `current` one."""
     name = f"CONFIG_{setting.symbol}"
+    # A setting in the same layer always clashes. An earlier layer's does so without `override`.
     duplicate = current
     if not duplicate and not setting.override:
         duplicate = earlier

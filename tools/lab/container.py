@@ -78,8 +78,8 @@ class ContainerBackend:
             ready.bind(str(work / "notify"))
             ours, theirs = socket.socketpair()
             stack.callback(theirs.close)
-            copy = evidence.new_console(name)
-            console = Serial(ours, time.monotonic(), work / "console.log", copy=copy)
+            evidence_copy = evidence.new_console(name)
+            console = Serial(ours, time.monotonic(), work / "console.log", copy=evidence_copy)
             stack.callback(console.close)
             config = enter.Config(
                 name=name,
@@ -215,6 +215,7 @@ def check_allowed() -> None:
 
 
 def _enter(config: enter.Config, work: Path) -> subprocess.Popen[bytes]:
+    """Start the `enter` program. Its output goes to the file `messages` in `work`."""
     with (work / "messages").open("wb") as messages:
         return subprocess.Popen(
             [*enter.ARGV, json.dumps(config)],

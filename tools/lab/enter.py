@@ -101,7 +101,10 @@ PODMAN_NETWORKS = (
     "f /var/roothome/.config/containers/containers.conf.d/lab.conf - - - - "
     "network.network_config_dir='/etc/containers/networks'\n"
 )
-"""A line of tmpfiles.d(5). In a user namespace, root's podman would ignore that directory."""
+"""A line of tmpfiles.d(5) that points root's podman to /etc/containers/networks.
+
+In a user namespace, podman would otherwise ignore that directory.
+"""
 
 
 class Config(TypedDict):
@@ -109,7 +112,7 @@ class Config(TypedDict):
 
     name: str
     mappers: list[list[str]]
-    """The commands that map the IDs of the user namespace, without the PID. None for root."""
+    """The commands that map the IDs of the user namespace, without the PID. Root has none."""
     tree: str
     """The root file system as a tar archive. It is opened again at every boot.
 
@@ -295,6 +298,7 @@ def set_up_root(config: Config, console: str) -> None:
             file.write(PODMAN_NETWORKS)
     mount(f"/proc/self/fd/{state}/.", new + "/state", None, MS_BIND)
     mount("proc", new + "/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
+    # The kernel's settings are read-only, except those of the container's own network namespace.
     bind(new + "/proc/sys", new + "/proc/sys", writable=False)
     bind(new + "/proc/sys/net", new + "/proc/sys/net", writable=True)
     set_boot_id(new)

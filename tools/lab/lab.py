@@ -23,6 +23,7 @@ for file in /sys/class/net/*/address; do
 done
 /usr/lib/systemd/systemd-networkd-wait-online --ipv4 --interface="$port" --timeout=0
 """
+"""A script that installs the .network file on its stdin, and waits for the interface's address."""
 _NETWORK = """\
 [Match]
 MACAddress={mac}
@@ -38,7 +39,11 @@ ethernets:
   lab: {{match: {{macaddress: "{mac}"}}, addresses: [{address}/24]}}
   tap: {{match: {{name: lab0}}, addresses: [{address}/24]}}
 """
-"""The network-config. `macaddress` matches the permanent MAC, which a TAP interface lacks."""
+"""The network-config that accompanies user data.
+
+`macaddress` matches the permanent MAC, which a container's TAP interface lacks. So a second entry
+matches that interface by its name.
+"""
 
 
 class SystemHandle(Protocol):
@@ -167,6 +172,7 @@ class Lab:
         if is_online_at_boot:
             index = self._system_count
             network = b64encode(_NETWORK.format(mac=_mac(index), address=_address(index)).encode())
+            # In tmpfiles.d(5), `f+` writes a file, and `~` says that its content is in base64.
             line = b"f+~ /etc/systemd/network/10-lab.network - - - - " + network
             credentials = (*credentials, Credential("tmpfiles.extra", line))
         return self._start(self._system_count, name, credentials, config)

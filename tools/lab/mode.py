@@ -16,7 +16,10 @@ class Mode(StrEnum):
 
     NAMESPACES = "namespaces"
     USER_NAMESPACES = "user-namespaces"
-    """A system cannot start systemd-nspawn, and may lack the IDs to isolate a container."""
+    """Like `NAMESPACES`, which needs root, but for an ordinary user.
+
+    A system then cannot start systemd-nspawn, and may lack the IDs to isolate a container.
+    """
     MACHINES = "machines"
 
 

@@ -10,7 +10,10 @@ from tools.lab.errors import NotAllowed
 SYSTEM_IDS = 65535
 """A system needs the IDs 1 to 65535 besides root, which is mapped to the user."""
 ISOLATED_BASE = 0x70000000
-"""Where `gear install --isolate` allocates its ranges. Any further IDs are mapped there."""
+"""Where `gear install --isolate` allocates its ranges.
+
+The user's further IDs are mapped there, if there are more than `SYSTEM_IDS` of them.
+"""
 
 
 def extents(text: str, names: tuple[str, ...], own: int) -> list[int] | None:

@@ -2,7 +2,8 @@
 
     python -m tools.lint.type_check STORE MYPY [OPTION...] -- FILE...
 
-The Python must have the default lock. MYPY is the directory with mypy's packages.
+The interpreter must have the packages of the project's default Python lock file. STORE is the
+directory that holds mypy's caches and Pants' virtualenv, and MYPY the one with mypy's packages.
 """
 
 import os
@@ -14,7 +15,7 @@ from services.lib.proc import Output, run
 from services.lib.runtime import locks
 
 PLUGIN = "pants-plugins/"
-"""The files that import Pants, and none of the default lock."""
+"""The prefix of the files that import Pants. They are checked against Pants' own virtualenv."""
 
 
 def main(store: Path, mypy: Path, options: Sequence[str], files: Sequence[str]) -> int:

@@ -60,7 +60,8 @@ class Builder:
         self._release = release
         self._jobs = jobs
         self._trees = {name: scratch / name for name in ("dkms", "source", "install")}
-        self._symbols: list[Path] = []
+        self._symbols: list[Path] = []  # the Module.symvers files of the builds so far
+        # Each source directory's place in the DKMS tree. A repeated build must not add it again.
         self._added: dict[Path, Path] = {}
         for path in (*self._trees.values(), self._trees["install"] / release):
             path.mkdir(parents=True)

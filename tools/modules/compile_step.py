@@ -70,7 +70,7 @@ def _unsigned_modules(results: Iterable[Built], folder: str, origin: str) -> lis
 
 def _package(driver: Driver, step: guest.Step) -> Path | None:
     """Return a driver's .deb file, the brand's own or Debian's, or None for a source directory."""
-    if driver.path is not None:
+    if driver.path is not None:  # The brand's directory has the package or the sources.
         return step.inputs["module-sources"] / driver.path if driver.package else None
     if driver.package not in step.debs:
         raise ModuleError(
@@ -112,7 +112,7 @@ def build_all(
                 built[directory] = build_one(driver.name, directory, shown)
             except MissingDependencyError as error:
                 waiting.append(error)
-        if len(waiting) == len(todo):
+        if len(waiting) == len(todo):  # This round built nothing, so another would not help.
             raise waiting[0]
         todo = {path: driver for path, driver in todo.items() if path not in built}
     return built

@@ -76,6 +76,7 @@ def build(step: guest.Step) -> None:
         module_bundle.part_of(""): [*added, *index, *_loader(step.inputs["overlay"], brand)],
     }
     facts = compiled.facts["drivers"]
+    # The image and each extension are one part of the bundle. The extension "" is the image.
     for extension in sorted({driver.extension for driver in files}):
         part = module_bundle.part_of(extension)
         own = [module for module in modules if module.driver.extension == extension]
@@ -122,6 +123,7 @@ def module_list(
 
 
 def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
+    """Describe Debian's kernel in the base. `rules_file` says which modules its initrd has."""
     release = kernel_release(base)
     prefix = f"{MODULES}/{release}/kernel/"
     paths = [path.removeprefix(prefix) for path in base if path.endswith(".ko")]
@@ -150,6 +152,7 @@ def _sign(
     for path in (module.path for module in modules):
         data = content(nodes, path)
         digest = hashlib.sha256(data).digest()
+        # Both give the same signature. A stored one is looked up by the module's digest.
         try:
             rsa_signature = (
                 authenticode.openssl_signer(key)(data) if key else stored_signature(digest)
@@ -246,6 +249,7 @@ def _index(tree: Mapping[str, Node], kernel: conflicts.Kernel, scratch: Path) ->
 
 
 def _loader(overlay: Path, brand: Brand) -> Iterator[Node]:
+    """Yield the scripts and the unit that load the modules, and the link that enables the unit."""
     for node in from_directory(overlay, "overlay"):
         if node.blob is not None:
             yield replace(node, blob=Blob.of(rebrand(node.blob.read(), brand)))

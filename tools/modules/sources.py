@@ -24,6 +24,7 @@ _MAKEFILES = ("Kbuild", "Makefile")
 LEFTOVERS = ("*.ko", ".*.cmd", "*.mod", "*.mod.c", "modules.order", ".git", "*~", ".*.sw?")
 """What a build by hand or an editor leaves behind. Without its .cmd file, an object is remade."""
 _NOTICE = re.compile(r"(?i)(copying|copyright|licen[cs]e|notice)([._-](?![ch]$).*)?")
+"""The name of a licence file, such as COPYING or LICENSE.txt, but not a source like license.c."""
 _SHIPPED = re.compile(r"(?:etc|usr/lib)/((?:modprobe\.d|udev|firmware)/.+)")
 _LOAD_LIST = re.compile(r"(etc|usr/lib)/modules-load\.d/[^/]+\.conf")
 _FOR_THE_BUILD = ("usr/src/", "usr/share/")
@@ -130,7 +131,8 @@ def _with_plain_line_ends(path: Path) -> bytes:
     """
     data = path.read_bytes()
     if b"\0" in data:
-        textfile.read(path, ModuleError)  # It names the encoding in its error.
+        # NUL bytes suggest UTF-16. This call is only for its error, which names the encoding.
+        textfile.read(path, ModuleError)
     return data.removeprefix("\ufeff".encode()).replace(b"\r\n", b"\n")
 
 

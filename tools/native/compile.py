@@ -64,6 +64,7 @@ def build(
 def _emit(
     python: Interpreter, root: Path, modules: Iterable[str], mypyc: Path, work: Path
 ) -> dict[str, object]:
+    """Generate C in `work`, and return the JSON in which `emit` describes the files."""
     files = [module.replace(".", "/") + ".py" for module in modules]
     done = run(
         [python.program, Path(emit.__file__).resolve(), work, GROUP, *files],

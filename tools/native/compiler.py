@@ -9,7 +9,9 @@ from tools.native.interpreters import DEFAULT_INTERPRETER, Interpreter
 
 LOCK = "3rdparty/debian/bookworm.lock"
 SET = "cc"
+"""The package set of the compiler, in `LOCK`."""
 STABLE_LOCK = "3rdparty/debian/trixie.lock"
+"""The lock with the Python of Debian 13."""
 
 _GCC_LIBEXEC = "usr/lib/gcc/x86_64-linux-gnu/12"
 """The directory of gcc's internal programs, other than the assembler and the linker."""

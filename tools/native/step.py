@@ -54,6 +54,7 @@ def _compiler(step: guest.Step) -> Compiler:
     # mypyc's C code is the same for all 64-bit architectures, so the host's Python generates it.
     root = step.build / "target"
     root.mkdir()
+    # Only the headers are needed, so these three directories are skipped.
     unpacker = Unpacker(root, step.epoch, ("usr/bin/", "usr/lib/", "usr/share/"))
     unpacker.add(Deb(step.debs[f"libpython{CURRENT_PYTHON}-dev"]), "headers")
     headers = root / f"usr/include/python{CURRENT_PYTHON}"

@@ -106,6 +106,7 @@ class DevelopmentMachine:
             commands=actions.commands,
         )
         self._list_changes(changed, tree, digests)
+        # The updated and removed files have just been listed. Show the merge's other messages.
         for line in etc_merge_output:
             if not line.startswith(("updated ", "removed ")):
                 self.say(f"note: {printable(line)}")

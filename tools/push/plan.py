@@ -114,6 +114,7 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
     changes |= {f"{PAYLOAD}/{path}": node for path, node in modules.items()}
     tree = _with_changes(baseline.excerpt, changes)
     changes |= _preset_changes(baseline.excerpt, tree, changes)
+    # `layer` is the content of the system extension.
     layer = {path: node for path, node in changes.items() if path.startswith("usr/")}
     has_changes_in_etc = len(layer) < len(changes)
     if has_changes_in_etc:
@@ -123,6 +124,7 @@ def make(sources: Sources, now: Digests, baseline: Baseline, extensions: Collect
         # Hide the compiled libraries, so that etcd runs from its source.
         layer |= {path: None for path in baseline.rows if path.startswith(_LIBRARY)}
     if changes:
+        # systemd merges an extension only if it has this file. `_any` makes it fit every OS.
         layer[development.RELEASE_FILE] = file(development.RELEASE_FILE, b"ID=_any\n", "push")
     blobs = {path: node.blob.read() for path, node in layer.items() if node and node.blob}
     return Plan(changes, _entries(layer, baseline), blobs, is_interpreted)

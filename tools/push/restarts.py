@@ -188,6 +188,7 @@ def _uses(
     if unit.state != "exited":
         named, text = _with_scripts(named, text, script)
         if any(path.startswith(PAYLOAD) for path in changed):
+            # `python -m` runs a package's `__main__`. The closure has the named module itself too.
             modules = (f"{name}.__main__" for name in _MODULE.findall(text))
             named |= {f"{PAYLOAD}/{path}" for path in graph.closure(modules)}
     return any(_is_used(path, unit.name, named) for path in changed)

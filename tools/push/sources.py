@@ -85,7 +85,7 @@ class Sources:
         return rebrand(data, self.brand) if is_base else data
 
     def digests(self) -> dict[str, str]:
-        """Hash all sources."""
+        """Hash all sources. A link's digest covers its target's name, and a target file's data."""
         found = {}
         for path in self.paths():
             file = f"{self.root}/{path}"
@@ -101,6 +101,7 @@ class Sources:
 
     def paths(self) -> Iterator[str]:
         """Yield the path of each source."""
+        # The metal flavor has Debian's kernel, so os/kernel is only for the other one.
         other_flavor = "os/kernel/" if self.variant.flavor == flavors.METAL else "os/metal/"
         yield _VERSION
         for top in (*_TOPS, self.brand_path):

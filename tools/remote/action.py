@@ -5,6 +5,8 @@
     python/                           CPython 3.15 and its libraries, for the driver
     entry.py                          the program
 
+The *driver* is `tools.sandbox.step`, which sets up a step's sandbox and runs the step in it.
+
 The lock gives the hash and size of each package file, which together are its digest. A package is
 therefore downloaded and sent only if the server lacks it.
 """
@@ -110,6 +112,7 @@ def runtime_files(tree: Path) -> dict[str, File | None]:
         _ENTRY: File.of(Path(entry.__file__).read_bytes()),
     }
     for path in wanted:
+        # Skip the links that dangle or that lead out of the tree, to a file of this host.
         if path.resolve().is_relative_to(tree.resolve()) and path.exists():
             entries |= merkle.scan(path, f"python/{path.relative_to(tree)}")
     return entries

@@ -84,7 +84,8 @@ def run_step(
             log(f"fetch {progress.bytes_done >> 20} of {mebibytes(progress.bytes)}")
 
     def report(line: str) -> None:
-        if not _DONE.fullmatch(line):  # The step is done only after the download.
+        # Drop the worker's last line. `main` logs its own when the outputs have been downloaded.
+        if not _DONE.fullmatch(line):
             log(line)
 
     with Client(endpoint) as client:

@@ -40,7 +40,9 @@ _INTERRUPTED = (
     StatusCode.INTERNAL,
     StatusCode.ABORTED,
 )
+"""The statuses of a passing failure of the connection or the worker."""
 _LOST = (StatusCode.NOT_FOUND, StatusCode.FAILED_PRECONDITION)
+"""The statuses with which a server says that it lacks the operation or a blob."""
 _CODES = {code.value[0]: code for code in StatusCode}
 
 Report = Callable[[str], None]
@@ -113,6 +115,7 @@ class Execution:
                     return self._finish(response, directory)
             except grpc.RpcError as error:
                 self._handle(error.code(), error.details() or "")
+            # The connection has broken, or the updates have ended before the operation did.
             was_stable = time.monotonic() - started > _STABLE_S
             interruptions = 1 if was_stable else interruptions + 1
             timeout = self._client.endpoint.timeout

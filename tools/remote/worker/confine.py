@@ -28,7 +28,7 @@ _NAMESPACES = (
 
 def _launch(config: dict[str, Any]) -> int:
     _end_with_parent()
-    if os.getppid() != config["parent"]:
+    if os.getppid() != config["parent"]:  # The worker exited before that request took effect.
         return enter.FAILED
     user = os.geteuid()
     group = os.getegid()

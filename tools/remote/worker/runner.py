@@ -128,6 +128,11 @@ class Runner:
         timeout: float,
         cancelled: Callable[[], bool],
     ) -> int:
+        """Run a command through `confine`, and return its exit status.
+
+        In `scratch`, `root` is the input root, which the command sees as /action. `empty` is the
+        mount point on which the command's own root file system is assembled.
+        """
         (scratch / "empty").mkdir()
         config = {
             "argv": argv,

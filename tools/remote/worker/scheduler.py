@@ -112,6 +112,7 @@ class Scheduler:
         """Yield a running job's standard output as it is written."""
         with suppress(FileNotFoundError), (self._work / job.name / STDOUT).open("rb") as file:
             while active():
+                # Check this before reading, so that the job's last output cannot be missed.
                 finished = job.finished.is_set()
                 if data := file.read(CHUNK):
                     yield data

@@ -114,6 +114,7 @@ def _listen(server: grpc.Server, settings: Settings) -> int:
         pair = (credentials.key.read_bytes(), credentials.certificate.read_bytes())
         return server.add_secure_port(address, grpc.ssl_server_credentials([pair]))
     except (OSError, RuntimeError, TypeError) as error:
+        # `create_server` appends " (while attempting to bind on address ...)" to the reason.
         reason = str(getattr(error, "strerror", None) or error).partition(" (while")[0]
         raise WorkerError(f"cannot listen on {address}: {reason}") from error
 
