@@ -96,13 +96,14 @@ def copy_tree(root: Path, target: Path) -> None:
     target.mkdir(parents=True)
     git = ["git", "-C", str(root), "-c", f"safe.directory={root}"]
     ignored = ("--exclude-per-directory=.gitignore",)  # not the user's global excludes
-    listed = run([*git, "ls-files", "-z", "-co", *ignored])
+    listed = run([*git, "ls-files", "-z", "-co", *ignored])  # tracked and untracked files
     for name in sorted(set(filter(None, listed.text.split("\0")))):
         source = root / name
         if source.is_symlink() or source.is_file():
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(source, target / name, follow_symlinks=False)
-            if not source.is_symlink():  # a product's base is read-only
+            # Make the copy writable. In a product's repository, the base's files are read-only.
+            if not source.is_symlink():
                 (target / name).chmod(source.stat().st_mode | 0o200)
 
 

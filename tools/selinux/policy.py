@@ -44,5 +44,6 @@ def image_files(
 
 
 def _categories() -> str:
+    """Return the CIL that declares the MCS categories c0 to c1023, and their order."""
     declarations = "".join(f"(category {name})\n" for name in _CATEGORIES)
     return f"{declarations}(categoryorder ({' '.join(_CATEGORIES)}))\n"

@@ -29,7 +29,15 @@ _SAME_RESET_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class BootReport:
-    """The result of a boot check. Times are seconds since power-on, and memory is in MiB."""
+    """The result of a boot check. Times are seconds since power-on, and memory is in MiB.
+
+    Attributes:
+        mode: how the machine was booted: `uefi`, `bios` or `direct`.
+        kernel_start, preinit, systemd: when the kernel, its first process and systemd started.
+        login, running: when the login prompt appeared, and when systemd had finished the boot.
+        state: the output of `systemctl is-system-running`, or "" if the guest did not report.
+        resets: the number of unexpected reboots.
+    """
 
     version: str
     mode: str
@@ -85,6 +93,7 @@ class Limits:
     login: float = IDLE_TIMEOUT_S
     """The maximum time without console output or disk use while waiting for the login prompt."""
     report: float = 240.0
+    """The time to wait for the guest's measurements, which `probe` collects."""
     ssh: float = 120.0
     settle: int = 30
     """The delay between the end of the boot and the memory measurement.

@@ -24,8 +24,10 @@ def uefi(programs: Programs, directory: Path, certificate: Path | None = None) -
     """Write a pre-initialised UEFI variable store to `directory` and return the firmware files.
 
     If `certificate` (X.509, PEM or DER) is given, Secure Boot is enabled and only binaries signed
-    with its key can boot. A PEM file may have several certificates. In its place, it may be a
-    variable store from `factory_keys` or `setup_mode`, which the machine then uses and changes.
+    with its key can boot. A PEM file may have several certificates.
+
+    `certificate` may instead be a variable store from `factory_keys` or `setup_mode`, which has the
+    suffix .fd. The machine then uses and changes that file.
 
     Raises:
         VmError: the tools tree has no firmware, or the certificate is invalid.

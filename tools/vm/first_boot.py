@@ -14,6 +14,8 @@ import zlib
 
 from tools.vm.uefivars import GLOBAL, NV_BS, Variable
 
+# GUIDs of the firmware: the vendor of VarErrorFlag, the volume with the built-in applications, two
+# of those applications, a type of terminal, and the mark of an automatically created boot entry.
 _ERRORS = uuid.UUID("04b37fe8-f6ae-480b-bdd5-37d98c5e89aa")
 _APPLICATIONS = uuid.UUID("7cb8bdc9-f8eb-4f34-aaea-3ee4af6516a1")
 _SETUP = uuid.UUID("462caa21-7614-4503-836e-8ab6f4662331")
@@ -21,12 +23,13 @@ _SHELL = uuid.UUID("7c04a583-9e3e-4f1c-ad65-e05268d0b4d1")
 _TERMINAL = uuid.UUID("ad15a0d6-8bec-4acf-a073-d01de77e2d88")
 _AUTO_CREATED = uuid.UUID("8108ac4e-9f11-4d59-850e-e21a522c59b2")
 
-_NV_BS_RT = NV_BS | 0x04
+_NV_BS_RT = NV_BS | 0x04  # non-volatile, and visible to boot services and at run time
 _ACTIVE = 0x01
 _HIDDEN = 0x08
 _APPLICATION = 0x0100
 _F2 = 0x0C
 _ESCAPE = 0x17
+# The nodes that end a device path, and one instance in a path that has several.
 _END = b"\x7f\xff\x04\x00"
 _NEXT = b"\x7f\x01\x04\x00"
 

@@ -74,6 +74,7 @@ def carry_over(old: Path, raw: Path, target: Path, programs: Programs) -> None:
     with tempfile.TemporaryDirectory(dir=target.parent, prefix="moving-") as scratch:
         work = Path(scratch)
         draft = Path(scratch, "disk.qcow2")
+        # The first MiB of each disk has its partition table.
         _export(programs, old, 0, MIB, work / "start")
         try:
             old_table = gpt.decode((work / "start").read_bytes(), old_size // gpt.SECTOR)
@@ -139,7 +140,10 @@ def _labelled(table: gpt.Table, label: str) -> gpt.Partition:
 
 
 def _replace_boot_files(programs: Programs, esp: Path, image: str, scratch: Path) -> None:
-    """Give an ESP the loaders and the UKI of an image. The owner's files stay, such as add-ons."""
+    """Give an ESP the loaders and the UKI of an image. The owner's files stay, such as add-ons.
+
+    `image` names the image's ESP in the syntax of mtools, `FILE@@OFFSET`.
+    """
     scratch.mkdir()
     programs.run("mcopy", "-s", "-i", image, "::/EFI", "::/loader", scratch)
     programs.run("mdeltree", "-i", esp, "::/EFI/Linux")

@@ -1,6 +1,8 @@
 """The specification of a virtual machine, and its translation to QEMU arguments.
 
 `qemu_argv` is a pure function, so every option can be covered by a table-driven test.
+
+An empty `romfile=` leaves out a device's option ROM.
 """
 
 import base64
@@ -246,6 +248,7 @@ def _virt(spec: VmSpec) -> Iterator[str]:
     yield from ("-machine", "virt,gic-version=3", "-accel", "tcg,thread=multi")
     # The CPU model is `max`, because on older models Linux isolates its page tables, and every
     # system call then flushes QEMU's TLB. The features that are turned off are slow to emulate.
+    # The device i6300esb is a watchdog.
     yield from ("-cpu", "max,pauth=off,sve=off,sme=off,lpa2=off", "-device", "i6300esb")
     # Without this, the firmware waits for a key.
     yield from ("-boot", "menu=on,splash-time=0")
@@ -295,11 +298,14 @@ def _disk(index: int, disk: Disk, boot: Uefi | Bios | DirectBoot) -> Iterator[st
         "-drive",
         f"if=none,id=disk{index},cache=unsafe,discard=unmap,{file}{options}",
     )
-    order = f",bootindex={index + 1}" if isinstance(boot, Uefi | Bios) else ""
+    device_options = f",bootindex={index + 1}" if isinstance(boot, Uefi | Bios) else ""
     if disk.bus is Bus.USB:
         yield from ("-device", f"qemu-xhci,id=usb{index}")
-        order += f",bus=usb{index}.0,removable=on"
-    yield from ("-device", f"{disk.bus},drive=disk{index},serial=strake-disk{index}{order}")
+        device_options += f",bus=usb{index}.0,removable=on"
+    yield from (
+        "-device",
+        f"{disk.bus},drive=disk{index},serial=strake-disk{index}{device_options}",
+    )
 
 
 def _network(spec: VmSpec) -> Iterator[str]:

@@ -56,8 +56,9 @@ def emulated(programs: Programs, directory: Path, *, keep: bool) -> Iterator[Pat
 
 
 def _manufacture(programs: Programs, state: Path) -> None:
-    """Create a TPM with one PCR bank, as servers have. The firmware hashes the UKI for each."""
+    """Create a TPM with one PCR bank, as servers have. Each bank costs a hash of the UKI."""
     state.mkdir(mode=0o700)
+    # swtpm_setup starts swtpm itself. This script makes it use the tools tree's loader.
     (state / "swtpm.sh").write_text(f'exec {shlex.join(programs.argv("swtpm"))} "$@"\n')
     options = ("--tpm2", "--tpm-state=.", "--pcr-banks=sha256", "--config=/dev/null")
     argv = programs.argv("swtpm_setup", *options, "--tpm=/bin/sh swtpm.sh socket")

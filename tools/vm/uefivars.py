@@ -25,10 +25,13 @@ _X509 = uuid.UUID("a5c059a1-94e4-4aa7-87b5-ab155c2bf072")
 _STORE = uuid.UUID("aaf32c78-947b-439a-a180-2e144ec37792")
 _OWNER = uuid.UUID("6b1d4e0c-2f0a-5d0e-9c3b-7a5f1c2e8d4b")
 
+# The headers of the firmware volume, of the store in it, and of each variable's record. The store
+# follows the volume's header, so the length field of that header is the store's offset.
 _VOLUME = struct.Struct("<16x16xQ4sIHHHBB")
 _STORE_HEADER = struct.Struct("<16sIBBHI")
 _VARIABLE = struct.Struct("<HBBIQ16sIII16s")
 
+# A record's start marker and its state while it is valid; then a usable store's format and state.
 _START = 0x55AA
 _ADDED = 0x3F
 _FORMATTED = 0x5A

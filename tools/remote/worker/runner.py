@@ -130,8 +130,8 @@ class Runner:
     ) -> int:
         """Run a command through `confine`, and return its exit status.
 
-        In `scratch`, `root` is the input root, which the command sees as /action. `empty` is the
-        mount point on which the command's own root file system is assembled.
+        In `scratch`, `root` is the input root, which the command sees as /action. `empty` takes
+        the place of a step's tools tree, so the command's `/` has only what is mounted into it.
         """
         (scratch / "empty").mkdir()
         config = {
