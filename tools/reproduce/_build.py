@@ -102,7 +102,8 @@ def copy_tree(root: Path, target: Path) -> None:
         if source.is_symlink() or source.is_file():
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(source, target / name, follow_symlinks=False)
-            # Make the copy writable. In a product's repository, the base's files are read-only.
+            # Make the copy writable. Strake's own files are read-only in the tree that is assembled
+            # for a product, which is a brand in a repository of its own.
             if not source.is_symlink():
                 (target / name).chmod(source.stat().st_mode | 0o200)
 
