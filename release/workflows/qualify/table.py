@@ -1,6 +1,7 @@
 """The table of checks in `checks.toml`, which pytest, `./strake try` and `./strake qualify` read.
 
-The file's opening comment describes a row.
+The file's opening comment describes a row. An *area* is a named list of source paths in `[areas]`.
+A check's `paths` are the files whose change can affect it: its areas, its own paths and its tests.
 """
 
 import shlex
@@ -161,7 +162,7 @@ def required(channel: str, *, long: bool) -> tuple[Check, ...]:
 def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Check, ...]:
     """Return the checks that a change to these files can affect.
 
-    A unit test affects only a check that names it. A file in no area affects every check.
+    A unit test affects only a check that runs it. A file in no area affects every check.
     """
     checks = tuple(checks)
     names: set[str] = set()
@@ -187,6 +188,7 @@ def _known_paths() -> frozenset[str]:
 
 
 def _runs_test(check: Check, path: str) -> bool:
+    """Return whether a check lists a test file, or runs a service's unit tests that include it."""
     if path in check.tests:
         return True
     if not path.startswith("services/"):  # Only the services' unit tests are part of other checks.

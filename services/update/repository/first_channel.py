@@ -39,6 +39,7 @@ class FirstChannel:
 def is_at_stake(chosen: str, running: Version, roles: Collection[str]) -> bool:
     """Return whether a channel has an update that a more stable channel might not want."""
     stabler = BRANCHES[BRANCHES.index(chosen) + 1 :]
+    # A version's second number is 0, 1 or 2, for the channel that the release was built for.
     releases = (re.fullmatch(rf"{chosen}-(\d+\.[0-2]\.\d+)\.json", role) for role in roles)
     has_update = any(parse_version(match[1]) > running for match in releases if match)
     return has_update and any(f"{name}.json" in roles for name in stabler)
@@ -58,6 +59,8 @@ def choose_channel(
     """
     candidates = BRANCHES[BRANCHES.index(default) :][::-1]  # from the most stable to `default`
     unreachable: dict[str, StrakeError] = {}
+    # Each channel may have its own server, and `server` is the name of that channel. A server's
+    # snapshot is believed about its own channel and the more stable ones.
     for server in candidates:
         try:
             roles = roles_at(server)
@@ -67,6 +70,7 @@ def choose_channel(
         as_stable_as_server = candidates[: candidates.index(server) + 1]
         if name := _first_carrier(as_stable_as_server, running, roles, unreachable):
             return name
+        # If no more stable channel has any release, the image cannot have been promoted.
         stabler = candidates[:-1]
         if not any(_has_releases(name, roles) for name in stabler):
             return default

@@ -128,6 +128,11 @@ class Runner:
         timeout: float,
         cancelled: Callable[[], bool],
     ) -> int:
+        """Run a command through `confine`, and return its exit status.
+
+        In `scratch`, `root` is the input root, which the command sees as /action. `empty` takes
+        the place of a step's tools tree, so the command's `/` has only what is mounted into it.
+        """
         (scratch / "empty").mkdir()
         config = {
             "argv": argv,
