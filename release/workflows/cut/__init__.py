@@ -15,7 +15,7 @@ The parts, from top to bottom:
     stage            manages the staging directory
     checks, modules  the checks that run before signing; the check for unused Python modules
     boot             boots a disk image, for the check `boot`
-    architectures    refuses a release that lacks an architecture which its channel has
+    architectures    lists each architecture's packages, for the release's manifest
     secureboot       signs EFI binaries with a Secure Boot key that is not committed
 """
 

@@ -259,7 +259,7 @@ def test_a_copy_of_an_export_with_the_first_catalog_format(
     repository, stick, tmp_path, monkeypatch
 ):
     with monkeypatch.context() as patch:
-        patch.setattr(contents, "Filter", lambda since, kinds, *_: Filter(since, kinds, True))
+        patch.setattr(contents, "Filter", lambda since, kinds, **_: Filter(since, kinds, True))
         patch.setattr(run, "Catalog", lambda files, text, _: artifact.Catalog(files, text))
         first = export(repository, stick, Selection(since=TWO))
     assert first.releases["stable"] == ()
