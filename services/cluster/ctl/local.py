@@ -15,7 +15,7 @@ from services.lib.errors import StrakeError
 
 say = partial(print, flush=True)
 _UNIT_FILE = Path("/usr/lib/systemd/system/fleet-join.service")
-"""Exists on a Strake machine, and not on a workstation that only has fleetctl."""
+"""Exists on a machine of this system, and not on a workstation that only has fleetctl."""
 
 
 @contextmanager

@@ -3,7 +3,7 @@
 Such a release does not read the reboot record. Before a downgrade, `downgrade_script` is thus
 copied to /var, with a *plan* in JSON of what it has to undo, and enabled in /etc. If the older
 release has `locksmithctl` after all, the script does not run, and `locksmith-release.service`
-removes it. The last base (version of Strake's sources) that needs this module is 2026-12-26.
+removes it. The last base (version of our sources) that needs this module is 2026-12-26.
 """
 
 from __future__ import annotations

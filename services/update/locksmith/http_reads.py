@@ -60,7 +60,7 @@ def separate_semaphore(
 
     try:
         v2_entry = in_v2()
-        # Strake's etcd serves one key through both APIs. The two reads then differ only if somebody
+        # Our etcd serves one key through both APIs. The two reads then differ only if somebody
         # has written in between. So the stores count as separate only if a second v3 read differs
         # too, while the v2 entry has not changed.
         if v2_entry == in_v3(snapshot) or v2_entry == in_v3(reread()) or v2_entry != in_v2():

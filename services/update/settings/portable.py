@@ -6,7 +6,7 @@ update server or GROUP a group on it, is rewritten into the *long form*. That me
 release: SERVER and GROUP name the repository and the channel, and UPDATE_SERVER and UPDATE_GROUP
 name the update server and the group.
 
-The last base (version of Strake's sources) that cannot ask an update server is 2026-12-26.
+The last base (version of our sources) that cannot ask an update server is 2026-12-26.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ _NEWEST = 10
 """The releases of a channel whose notes are read, and whose files are looked for at a URL."""
 _WATCHED = 2
 """The releases of a channel whose files are looked for at a URL again at every reading."""
-# Strake's own fields in the TUF role that a channel signs for one release.
+# Our own fields in the TUF role that a channel signs for one release.
 _PRUNED = "x-strake-pruned"
 _CHANNEL_NOTES = "x-strake-notes"
 _MAX_NOTES = 64 * 1024

@@ -1,7 +1,7 @@
 """The tables. A change here needs a migration in `migrations/versions`; a test compares the two.
 
 The fields of most tables are explained at their records in `model`. A dated *base* in a comment is
-a version of Strake, as CHANGELOG.md names it.
+a version of our sources, as CHANGELOG.md names it.
 """
 
 from __future__ import annotations

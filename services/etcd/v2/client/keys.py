@@ -180,7 +180,7 @@ class _Position:
     def follow(self, response: Response, body: Iterable[bytes]) -> Iterator[Result]:
         """Yield the new events of a response with status 200.
 
-        Strake's etcd answers `allEvents=true` with `X-Etcd-Stream: complete`, which promises that
+        Our etcd answers `allEvents=true` with `X-Etcd-Stream: complete`, which promises that
         the stream skips nothing. Without that header, stop after the first events.
         """
         etcd_index = response.headers.get("x-etcd-index", "")

@@ -88,7 +88,7 @@ def _read_file(path: Path, data: bytes, now: int) -> Source:
 def _read_directory(path: Path, wal_dir: Path | None) -> Source:
     names = {entry.name for entry in path.iterdir()}
     member = path / "member" if "member" in names else path
-    if (member / "identity").exists():  # Only Strake's etcd writes this file.
+    if (member / "identity").exists():  # Only our etcd writes this file.
         message = f"{path} was not written by upstream etcd"
         raise MigrationError(message, "copy its data with a snapshot", command=f"{_RESTORE} FILE")
     if {"log", "conf"} <= names and "member" not in names:
