@@ -1,7 +1,7 @@
 """Run one check in a process group of its own, with a time limit.
 
 `runner` calls `execute` for each check of a qualification. A job's `row` is its entry in
-tests/checks.toml. For a brand's own check, `own` is set, and `row` is a stand-in with default
+tests/checks.toml. For a brand's own check, `own` is set, and `row` only has default
 values. Most checks test the files of a release. One with `tests_source` tests its source instead,
 and so runs in a checkout of the release's commit.
 

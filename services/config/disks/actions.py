@@ -75,7 +75,7 @@ def format_device(
             progress(f"Encrypting {device.path}")
             target = _encrypt(host, device, key, tpm=request.encrypt == "tpm")
         progress("Creating the file system")
-        # lsblk does not know the file system yet, so this stands in for it in `_mount`.
+        # lsblk does not list the new file system yet, so it is described here for `_mount`.
         new = Device(target, target, device.type, size=0, content="ext4", uuid=str(uuid.uuid4()))
         host.run("mkfs.ext4", "-q", "-F", "-L", request.label, "-U", new.uuid, target)
         for changed in dict.fromkeys((device.path, target)):

@@ -60,8 +60,8 @@ async def readable(etcd: Client, user: str, prefix: bytes) -> list[Range]:
 
 async def _permitted_to_read(etcd: Client, user: str) -> list[Range]:
     return [
-        Range(each.key, each.range_end or each.key + b"\0")
+        Range(permission.key, permission.range_end or permission.key + b"\0")
         for role in await etcd.auth.roles_of(user)
-        for each in await etcd.auth.permissions(role)
-        if each.type is not PermissionType.WRITE
+        for permission in await etcd.auth.permissions(role)
+        if permission.type is not PermissionType.WRITE
     ]

@@ -74,7 +74,7 @@ class CompiledLoader(ExtensionFileLoader):
         """Create the module by calling its init function in the library."""
         entry = ModuleSpec(init_function_suffix(spec.name), self, origin=spec.origin)
         module = super().create_module(entry)
-        # CPython may have registered the module under the stand-in name that it was loaded by.
+        # CPython may have registered the module under the other name that it was loaded by.
         if entry.name != spec.name:
             sys.modules.pop(entry.name, None)
         return module

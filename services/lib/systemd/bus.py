@@ -64,7 +64,7 @@ def call(member: str, signature: str, *values: object) -> tuple[Any, ...]:
     try:
         with _lock:
             if _connection:
-                # If the bus has been restarted, this fails, and the next send connects anew.
+                # If the bus has been restarted, this fails, and the next send connects again.
                 with suppress(ConnectionError):
                     return values_of(_send(request))
             return values_of(_send(request))
